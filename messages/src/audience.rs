@@ -186,6 +186,7 @@ mod tests {
 
     fn advert(helpers: &[NodeId], is_forwarded: bool) -> ModelAdvert {
         let mut advert = ModelAdvert {
+            placed_for: Default::default(),
             model: ModelId([1; 32]),
             name: Label::truncated("model"),
             compute: Compute::default(),

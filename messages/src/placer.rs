@@ -54,6 +54,15 @@ impl CopyId {
         format!("{}-{}", self.network.short(), self.model)
     }
 
+    /// The name of a file's folder, if the file is a placed copy.
+    #[must_use]
+    pub fn folder_of(path: &str) -> Option<&str> {
+        let mut folders = path.rsplit(['/', '\\']).skip(1);
+        let (folder, parent) = (folders.next()?, folders.next()?);
+        let (_, model) = folder.split_once('-')?;
+        (parent == PLACED_FOLDER && model.parse::<ModelId>().is_ok()).then_some(folder)
+    }
+
     /// The model in a folder, if that was placed for `network`.
     #[must_use]
     pub fn model_in(folder: &str, network: NetworkId) -> Option<ModelId> {
@@ -62,12 +71,45 @@ impl CopyId {
     }
 }
 
+/// The networks that have placed a model here, by their short ids. Empty for the user's own model.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlacedFor(Vec<String>);
+
+impl PlacedFor {
+    /// From the paths of all files of one model.
+    pub fn of<'a>(paths: impl Iterator<Item = &'a str>) -> Self {
+        let network = |path| Some(CopyId::folder_of(path)?.split_once('-')?.0.to_owned());
+        Self(
+            paths
+                .map(network)
+                .collect::<Option<_>>()
+                .unwrap_or_default(),
+        )
+    }
+
+    /// Whether members of this network may list, use and copy the model.
+    #[must_use]
+    pub fn allows(&self, network: NetworkId) -> bool {
+        self.0.is_empty() || self.0.contains(&network.short())
+    }
+}
+
 /// What is on the disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listing {
     pub folders: Vec<Folder>,
-    /// The user's own files that are gone. The library lists a loaded model even then.
-    pub missing: Vec<String>,
+    /// What is at the paths that were asked for. The library may not have noticed a change yet.
+    pub files: BTreeMap<String, Content>,
+}
+
+/// What is at a model's path now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Content {
+    /// Nothing, or no whole model.
+    Missing,
+    /// Files that have not been hashed since their last change.
+    Unread,
+    Model(ModelId),
 }
 
 /// A copy's folder.
@@ -177,7 +219,7 @@ impl ModelCopies {
         }
         for (_, node, peer) in snapshot.peers() {
             // A paused computer lists its models only in its inventory.
-            if peer.is_active() && !peer.models.is_empty() {
+            if peer.is_active() && peer.fresh && !peer.models.is_empty() {
                 peer.inventory.models.iter().for_each(|it| add(node, it));
             }
         }

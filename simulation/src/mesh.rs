@@ -9,7 +9,7 @@ mod mailboxes;
 mod networks;
 mod nodes;
 mod paths;
-mod placement;
+pub(crate) mod placement;
 mod records;
 mod removals;
 pub(crate) mod settings;

@@ -272,7 +272,8 @@ impl InferenceWorker {
             .chain(self.engine.waiting.as_deref());
         let coming = coming.filter(|_| !self.draining);
         let served = self.served();
-        Models::truncated(served.iter().chain(coming).cloned())
+        let all = served.iter().chain(coming);
+        Models::truncated(all.filter(|it| it.placed_for.allows(network)).cloned())
     }
 
     fn fact(&self) -> DeviceFact {

@@ -137,17 +137,38 @@ impl Cluster {
 
     /// Each model's latest target by an owner, the largest model first.
     pub(crate) fn targets(&self) -> Vec<(ModelId, Target)> {
-        let latest = self.targets.iter().filter_map(|(model, all)| {
-            let all = all.iter().filter(|(by, _)| self.owners.contains(by));
-            let (_, target) = all.max_by_key(|(_, it)| (it.chosen, it.copies))?;
-            Some((*model, target.clone()))
-        });
-        let mut latest = Vec::from_iter(latest);
-        // Ended targets are kept as far as there is room, so that their copies get removed.
+        let all = self
+            .targets
+            .keys()
+            .filter_map(|it| Some((*it, self.latest(*it)?.clone())));
+        // An ended target stays for as long as it has copies to remove.
+        let (mut ending, mut latest): (Vec<_>, Vec<_>) =
+            all.partition(|(model, it)| it.copies == 0 && self.is_placed_anywhere(*model));
         latest.sort_by_key(|(_, it)| (it.copies == 0, Reverse(it.chosen)));
         latest.truncate(TARGETS_MAX);
+        ending.truncate(TARGETS_MAX);
+        latest.append(&mut ending);
         latest.sort_by_key(|(model, it)| (Reverse(it.bytes), *model));
         latest
+    }
+
+    fn latest(&self, model: ModelId) -> Option<&Target> {
+        let all = self.targets.get(&model)?.iter();
+        let all = all
+            .filter(|(by, _)| self.owners.contains(by))
+            .map(|it| it.1);
+        all.max_by_key(|it| (it.chosen, it.copies))
+    }
+
+    /// Whether a target is known that has not ended.
+    pub(crate) fn is_wanted(&self, model: ModelId) -> bool {
+        self.latest(model).is_some_and(|it| it.copies > 0)
+    }
+
+    fn is_placed_anywhere(&self, model: ModelId) -> bool {
+        let all = self.members.values().filter_map(|it| it.holdings.as_ref());
+        let mut copies = all.flat_map(|it| it.copies.iter());
+        copies.any(|it| it.model == model && it.state.is_on_disk() && it.bytes > 0)
     }
 
     /// Whether this node is an owner and has yet to repeat this target, which then outlasts the

@@ -20,17 +20,23 @@ const DOUBLINGS_MAX: u32 = 6;
 
 /// What the disk and the library show of a model.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Evidence {
     /// The size of the placed copy.
     pub(crate) placed: Option<u64>,
-    /// Whether the user has a file of it, or has loaded the placed one.
+    /// Whether the user has a file of it.
     pub(crate) is_own: bool,
+    /// Whether the last listing has found its digest, in that file or in the placed one.
+    pub(crate) is_verified: bool,
+    /// Whether it has found it in that file, and a placed one too.
+    pub(crate) is_redundant: bool,
     pub(crate) is_name_taken: bool,
     /// Whether this node offers it, or is held and offers nothing.
     pub(crate) is_served: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct LocalCopy {
     pub(crate) state: Option<CopyState>,
     pub(crate) bytes: u64,
@@ -43,6 +49,9 @@ pub(crate) struct LocalCopy {
     pub(crate) is_evicted: bool,
     /// Whether placement may have deleted it.
     pub(crate) is_removed: bool,
+    /// As in [`Evidence`].
+    pub(crate) is_verified: bool,
+    pub(crate) is_redundant: bool,
     retry_at: Option<Mono>,
     failures: u32,
     pub(crate) promised_until: Mono,
@@ -134,6 +143,7 @@ impl LocalCopy {
         let is_missing = it.placed.is_some() && !it.is_served;
         self.unserved_since = is_missing.then(|| self.unserved_since.unwrap_or(now));
         self.is_removed = false;
+        (self.is_verified, self.is_redundant) = (it.is_verified, it.is_redundant);
     }
 
     /// Claims a missing copy when it is this node's turn, and gives up a claim that is not needed.

@@ -3,7 +3,7 @@
 //! # Role
 //! Every placer plans the whole network from the replicated records (`cluster.rs`, `plan.rs`), and
 //! claims the missing copies that fall to it (`copies.rs`). There is no leader. It takes none
-//! without a budget from its own user, and is the only writer of the folders of placed copies.
+//! without a budget from its own user, and alone adds and removes copies while the node runs.
 //!
 //! # Inputs
 //! `placer::Input`: members and the budget from the observer, records from the gossip stores,
@@ -21,9 +21,10 @@
 //!
 //! # Invariants
 //! An order fits in the budget, and none runs while the node is held. Only a placed copy is
-//! deleted, and only after enough computers have promised to keep theirs (`removal.rs`), or after
-//! this node has left the network. A copy that its user has deleted is not fetched again until the
-//! budget changes or the target is set again. There is no deadline unless a network has a target.
+//! deleted, and only after enough computers have promised to keep theirs (`removal.rs`), or if its
+//! user has the same model. A promise needs the digest of what is on the disk now. A copy that its
+//! user has deleted is not fetched again until the budget changes or the target is set again. There
+//! is no deadline unless a network has a target.
 //!
 //! # Failure
 //! Never fails. A failed copy is published with its reason, so another computer takes it, and is
@@ -44,7 +45,7 @@ mod tests;
 use kernel::{Ctx, Deadline, Entropy, Failure, Machine, Outbox, Signal, View};
 use messages::library::Inventory;
 use messages::observer::{self, Fact, FactKey};
-use messages::placer::{CopyId, Folder, Input, Listing, Order, PLACED_FOLDER, PlacementFact, Seed};
+use messages::placer::{CopyId, Folder, Input, Listing, Order, PlacementFact, Seed};
 use messages::ports::fetcher;
 use messages::{
     Address, Follower, Message, Micros, Mono, NetworkId, Now, Token, downloader, gossip_store,
@@ -52,7 +53,7 @@ use messages::{
 };
 use network::{Local, Network};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Changes that arrive together are planned together.
 const BATCH: Micros = Micros::from_millis(200);
@@ -72,11 +73,11 @@ pub struct Placer {
     /// `None` until the library has reported one in which all digests are known.
     inventory: Option<Inventory>,
     disk: Listing,
-    /// All of this node's networks. `None` until the observer has reported.
-    joined: Option<Vec<NetworkId>>,
     /// The token of the listing that is awaited. Nothing is decided meanwhile.
     listing: Option<Token>,
     list_at: Mono,
+    /// When the last one arrived.
+    listed: Mono,
     /// What the last listing had to delete. If that failed, it waits for the next one.
     deleted: Vec<Folder>,
     order: Option<Order>,
@@ -95,9 +96,9 @@ impl Placer {
             terms: None,
             inventory: seed.holds.is_none().then(Inventory::default),
             disk: Listing::default(),
-            joined: None,
             listing: None,
             list_at: Mono(0),
+            listed: Mono(0),
             deleted: Vec::new(),
             order: None,
             plan_at: None,
@@ -122,39 +123,20 @@ impl Placer {
             let token = *self.listing.insert(Token(self.entropy.number()));
             let files = self.inventory.iter().flat_map(Inventory::files);
             let is_targeted = |model| self.networks.values().any(|it| it.has_target(model));
-            let own = files.filter(|it| !it.path.contains(PLACED_FOLDER) && is_targeted(it.id));
-            let own = own.map(|it| it.path.clone()).collect();
-            out.tell(Message::Fetcher(fetcher::Command::Placed(
-                token, delete, own,
-            )));
-        }
-    }
-
-    /// Deletes the copies of networks that this node has left.
-    fn delete_abandoned(&mut self, now: Mono, out: &mut Outbox) {
-        let Some(joined) = &self.joined else { return };
-        let is_kept = |it: &Folder| {
-            let is_for = |network: &NetworkId| CopyId::model_in(&it.name, *network).is_some();
-            self.deleted.contains(it) || joined.iter().any(is_for)
-        };
-        let abandoned = self.disk.folders.iter().filter(|it| !is_kept(it));
-        let abandoned = Vec::from_iter(abandoned.cloned());
-        if !abandoned.is_empty() {
-            self.list(now, abandoned, out);
+            let paths = files
+                .filter(|it| is_targeted(it.id))
+                .map(|it| it.path.clone());
+            let command = fetcher::Command::Placed(token, delete, paths.collect());
+            out.tell(Message::Fetcher(command));
         }
     }
 
     /// Asks the library to rescan unless it has exactly the placed copies that are on disk.
     fn sync_library(&self, out: &mut Outbox) {
         let files = self.inventory.iter().flat_map(Inventory::files);
-        let paths = Vec::from_iter(
-            files
-                .map(|it| &it.path)
-                .filter(|it| it.contains(PLACED_FOLDER)),
-        );
-        let mut complete = self.disk.folders.iter().filter(|it| it.is_complete);
-        let is_listed = |folder: &Folder| paths.iter().any(|it| it.contains(&folder.name));
-        if complete.clone().count() != paths.len() || !complete.all(is_listed) {
+        let listed = BTreeSet::from_iter(files.filter_map(|it| CopyId::folder_of(&it.path)));
+        let complete = self.disk.folders.iter().filter(|it| it.is_complete);
+        if listed != complete.map(|it| &*it.name).collect() {
             out.tell(Message::Library(library::Input::Rescan));
         }
     }
@@ -185,7 +167,8 @@ impl Placer {
             sleeps,
             inventory,
             folders: &self.disk.folders,
-            missing: &self.disk.missing,
+            files: &self.disk.files,
+            is_just_listed: now.mono.since(self.listed) <= BATCH,
             running,
         };
         let (mut orders, mut delete, mut facts, mut is_waiting) = (vec![], vec![], vec![], false);
@@ -248,16 +231,14 @@ impl Machine for Placer {
                 let targets = self.shown.get(&view.id).map(|it| it.targets.clone());
                 let fact = network.fact(targets.unwrap_or_default());
                 self.show(view.id, fact, out);
-                if self.joined.replace(view.all.clone()).as_ref() != Some(&view.all) {
-                    self.list(now, Vec::new(), out);
-                }
             }
             Input::Records(records) => {
                 if records.is_all {
                     out.watch(Address::GossipStore(records.network));
                 }
                 let network = self.networks.entry(records.network).or_default();
-                if network.on_records(now, *records) {
+                let is_first = !network.is_active();
+                if network.on_records(now, *records) || is_first {
                     // A promise needs a fresh look at the disk.
                     self.list(now, Vec::new(), out);
                 }
@@ -268,13 +249,14 @@ impl Machine for Placer {
             Input::Inventory(inventory) => {
                 if inventory.files().all(|it| it.is_checked) {
                     self.inventory = Some(*inventory);
+                    // The last listing may lack its new files.
+                    self.list_at = now;
                 }
             }
             Input::Listing(token, listing) => {
                 if self.listing.take_if(|it| *it == token).is_some() {
-                    (self.disk, at) = (listing, now);
+                    (self.disk, self.listed, at) = (listing, now, now);
                     self.sync_library(out);
-                    self.delete_abandoned(now, out);
                 }
             }
             Input::Copied(copy, result) => self.on_copied(now, copy, &result, out),

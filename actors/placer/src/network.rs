@@ -8,9 +8,11 @@ use kernel::{Entropy, sometimes};
 use messages::downloader::{Failure, PROVIDERS_MAX, Served};
 use messages::gossip_store::Fact;
 use messages::lender::Records;
-use messages::library::Inventory;
+use messages::library::{Entry, Inventory};
 use messages::model_name::is_spelling_of;
-use messages::placer::{CopyId, Folder, Obstacle, Order, PLACED_FOLDER, PlacementFact, TargetFact};
+use messages::placer::{
+    Content, CopyId, Folder, Obstacle, Order, PlacementFact, TARGETS_MAX, TargetFact,
+};
 use messages::{
     Budget, CopyState, Holdings, List, Micros, ModelId, Mono, NetworkId, NetworkView, NodeId, Now,
     Target,
@@ -33,8 +35,10 @@ pub(crate) struct Local<'a> {
     pub(crate) sleeps: bool,
     pub(crate) inventory: &'a Inventory,
     pub(crate) folders: &'a [Folder],
-    /// The paths in the inventory that have no file.
-    pub(crate) missing: &'a [String],
+    /// What is at the paths of the inventory.
+    pub(crate) files: &'a BTreeMap<String, Content>,
+    /// Whether that is recent enough to delete by it.
+    pub(crate) is_just_listed: bool,
     /// The copy that the downloader is fetching.
     pub(crate) running: Option<CopyId>,
 }
@@ -190,7 +194,8 @@ impl Network {
             let folders = local.folders.iter().filter(|it| it.name == name);
             decisions.delete.extend(folders.cloned());
         }
-        let limits = (self.budget.bytes, local);
+        decisions.delete.extend(self.redundant(id, local));
+        let (limits, copies) = ((self.budget.bytes, local), &mut self.copies);
         order(
             now.mono,
             (id, &self.cluster),
@@ -210,6 +215,21 @@ impl Network {
                 .extend(self.publish(now.mono, local, is_held));
         }
         decisions
+    }
+
+    /// The placed copies beside a file of the user's own, if their space is wanted back. The model
+    /// stays on this computer, so nobody has to promise.
+    fn redundant(&self, network: NetworkId, local: &Local<'_>) -> Vec<Folder> {
+        let is_over_budget = self.fact(Vec::new()).used > self.budget.bytes;
+        let goes = |model: ModelId| {
+            let is_redundant = self.copies.get(&model).is_some_and(|it| it.is_redundant);
+            local.is_just_listed
+                && is_redundant
+                && (is_over_budget || !self.cluster.is_wanted(model))
+        };
+        let all = local.folders.iter().filter(|it| it.is_complete);
+        let all = all.filter(|it| CopyId::model_in(&it.name, network).is_some_and(goes));
+        all.cloned().collect()
     }
 
     fn observe(
@@ -234,14 +254,21 @@ impl Network {
         let entries = || local.inventory.entries.iter();
         for (model, copy) in &mut self.copies {
             let (target, placed) = (target_of(model), placed.get(model));
-            let mut same = entries().filter(|it| it.file.id == *model);
+            let same = entries().filter(|it| it.file.id == *model);
+            let content = |it: &Entry| local.files.get(&it.file.path).copied();
+            let is_verified = |it: &Entry| content(it) == Some(Content::Model(*model));
+            let may_be_there =
+                |it: &Entry| is_verified(it) || content(it).is_none_or(|it| it == Content::Unread);
+            let own = same.clone().filter(|it| !it.is_placed());
+            let folder = placed.map(|it| &*it.name);
+            let mut kept = same
+                .filter(|it| CopyId::folder_of(&it.file.path).is_none_or(|it| Some(it) == folder));
             let is_named = |name| target.is_some_and(|it| is_spelling_of(name, &it.name));
             let evidence = Evidence {
                 placed: placed.map(|it| it.bytes),
-                is_own: same.any(|it| match it.file.path.contains(PLACED_FOLDER) {
-                    true => placed.is_some() && !it.follows_its_file(),
-                    false => !local.missing.contains(&it.file.path),
-                }),
+                is_own: own.clone().any(may_be_there),
+                is_verified: kept.any(is_verified),
+                is_redundant: placed.is_some() && { own }.any(is_verified),
                 is_name_taken: entries().any(|it| it.file.id != *model && is_named(&it.file.name)),
                 is_served: is_held || self.cluster.is_offered(me, *model),
             };
@@ -274,12 +301,17 @@ impl Network {
         let is_placed = |model| self.copies.get(model).is_some_and(|it| it.bytes > 0);
         let own = self.cluster.loaded.iter().filter(|it| !is_placed(it.0));
         let holds = local.holds.unwrap_or(0);
+        let mut copies = Vec::from_iter(self.copies.iter().filter_map(|(id, it)| it.holding(*id)));
+        if copies.len() > TARGETS_MAX {
+            // A copy can be removed only while the records list it, and the one that stays.
+            copies.sort_by_cached_key(|it| (self.cluster.is_wanted(it.model), it.bytes == 0));
+        }
         Holdings {
             budget: local.holds.map(|_| self.budget).unwrap_or_default(),
             holds: own.fold(holds, |holds, (_, bytes)| holds.saturating_sub(*bytes)),
             is_held,
             sleeps: local.sleeps,
-            copies: List::truncated(self.copies.iter().filter_map(|(id, it)| it.holding(*id))),
+            copies: List::truncated(copies),
             removal: self.removals.published(),
             promises: List::truncated(self.removals.promises.iter().copied()),
             heartbeat: self.heartbeat.0,

@@ -73,7 +73,7 @@ impl Removals {
             let is_needed = plan.keepers.len() <= target.copies.max(1).into();
             let stays =
                 removed != Some(model) && (is_needed || !copy.is_unwanted(now.mono, target));
-            if stays && plan.keepers.contains(&planned.me) {
+            if stays && copy.is_verified && plan.keepers.contains(&planned.me) {
                 if !before.contains(&number) {
                     copy.promised_until = now.mono + LEASE;
                 }

@@ -6,7 +6,7 @@ use crate::plan::{Computer, Presence, plan};
 use crate::removal::{LEASE, Planned, Removals};
 use kernel::{Bench, Ctx, Entropy, Machine};
 use messages::downloader::Served;
-use messages::placer::{CopyId, Folder, Input, Listing, Obstacle, Order, Seed};
+use messages::placer::{CopyId, Folder, Input, Listing, Obstacle, Order, PlacedFor, Seed};
 use messages::{
     Budget, CopyState, Holding, Holdings, List, Micros, ModelId, Mono, NetworkId, NodeId, Now,
     Target, Token, Wall,
@@ -92,8 +92,10 @@ struct Pair {
 impl Pair {
     fn new(own: CopyState, other: CopyState) -> Self {
         let all = [own, other].map(|it| holdings(Some(it)));
+        let mut copy = LocalCopy::restore(&all[0].copies[0]);
+        copy.is_verified = true;
         Self {
-            copies: [(MODEL, LocalCopy::restore(&all[0].copies[0]))].into(),
+            copies: [(MODEL, copy)].into(),
             all,
             removals: Removals::default(),
             entropy: Entropy::from_number(1),
@@ -180,22 +182,41 @@ fn follows_its_transition_table() {
 }
 
 #[test]
-fn deletes_only_the_copies_of_networks_that_it_has_left() {
-    let folder = |network| Folder {
-        name: CopyId {
-            network,
-            model: MODEL,
-        }
-        .folder(),
+fn promises_only_what_the_disk_is_known_to_hold() {
+    let mut pair = Pair::new(CopyState::Own, CopyState::Leaving);
+    pair.all[1].removal = Some((MODEL, 7));
+    pair.copies.get_mut(&MODEL).unwrap().is_verified = false;
+    pair.advance(Micros::ZERO, Micros::ZERO);
+    assert!(pair.removals.promises.is_empty());
+}
+
+#[test]
+fn keeps_the_copies_of_a_network_that_it_has_not_heard_of() {
+    let (network, model) = (NETWORK, MODEL);
+    let folders = vec![Folder {
+        name: CopyId { network, model }.folder(),
         bytes: 10,
         is_complete: true,
-    };
-    let (kept, left) = (folder(NETWORK), folder(NetworkId([2; 32])));
-    for (joined, deleted) in [(None, vec![]), (Some(vec![NETWORK]), vec![left.clone()])] {
-        let mut bench = bench();
-        (bench.actor.joined, bench.actor.listing) = (joined, Some(Token(1)));
-        let (folders, missing) = (vec![kept.clone(), left.clone()], Vec::new());
-        bench.tell(Input::Listing(Token(1), Listing { folders, missing }));
-        assert_eq!(bench.actor.deleted, deleted);
+    }];
+    let (mut bench, files) = (bench(), BTreeMap::new());
+    bench.actor.listing = Some(Token(1));
+    bench.tell(Input::Listing(Token(1), Listing { folders, files }));
+    assert_eq!(
+        (bench.actor.disk.folders.len(), bench.actor.deleted.len()),
+        (1, 0)
+    );
+}
+
+#[test]
+fn only_the_folder_of_a_copy_makes_a_file_placed() {
+    let (network, model) = (NETWORK, MODEL);
+    let folder = CopyId { network, model }.folder();
+    let placed = format!("C:\\home\\models\\hub\\_placed\\{folder}\\m.gguf");
+    assert_eq!(CopyId::folder_of(&placed), Some(&*folder));
+    for own in ["/well_placed/m.gguf", "/_placed/my-models/m.gguf"] {
+        assert_eq!(CopyId::folder_of(own), None);
+        assert!(PlacedFor::of([&*placed, own].into_iter()).allows(NetworkId([2; 32])));
     }
+    let only = PlacedFor::of([&*placed].into_iter());
+    assert!(only.allows(network) && !only.allows(NetworkId([2; 32])));
 }

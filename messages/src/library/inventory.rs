@@ -2,6 +2,7 @@
 
 use crate::ModelId;
 use crate::model_name::Named;
+use crate::placer::{CopyId, PlacedFor};
 use serde::{Deserialize, Serialize};
 
 /// Metadata of a model file, as read by the store.
@@ -53,10 +54,16 @@ pub struct Entry {
 
 impl Entry {
     /// Whether the entry is dropped when its file changes. Served models stay, as they may be
-    /// loaded.
+    /// loaded, unless they are a network's to remove.
     #[must_use]
-    pub const fn follows_its_file(&self) -> bool {
-        self.is_unloaded || self.is_on_demand && self.line.is_none()
+    pub fn follows_its_file(&self) -> bool {
+        self.is_unloaded || self.is_on_demand && self.line.is_none() || self.is_placed()
+    }
+
+    /// Whether it is a copy that this node keeps for a network.
+    #[must_use]
+    pub fn is_placed(&self) -> bool {
+        CopyId::folder_of(&self.file.path).is_some()
     }
 }
 
@@ -127,6 +134,11 @@ impl Inventory {
     pub fn is_unloaded(&self, id: ModelId) -> bool {
         let mut copies = self.entries.iter().filter(|entry| entry.file.id == id);
         copies.clone().next().is_some() && copies.all(|entry| entry.is_unloaded)
+    }
+
+    #[must_use]
+    pub fn placed_for(&self, id: ModelId) -> PlacedFor {
+        PlacedFor::of(self.files().filter(|it| it.id == id).map(|it| &*it.path))
     }
 
     /// The lines to write to the `served` file.

@@ -20,8 +20,8 @@ pub enum Command {
     Work(Token, Operation),
     /// End a job and release its file.
     End(Token),
-    /// From the placer: delete these copies, list the rest, and look for the user's own files at
-    /// these paths. Answered by `Placed`.
+    /// From the placer: delete these copies, list the rest, and look at the models at these paths.
+    /// Answered by `Placed`.
     Placed(Token, Vec<Folder>, Vec<String>),
 }
 
@@ -52,6 +52,8 @@ pub enum Operation {
     /// Check the complete files against this model id, and delete them on a mismatch. Answered by
     /// `Complete` or `Damaged`. A copy in the staging folder moves to its final one.
     Complete(Option<ModelId>),
+    /// Move a placed copy to the user's own downloads. Answered by `Complete`.
+    Adopt(Downloaded),
 }
 
 /// The files to download.

@@ -15,6 +15,8 @@ struct Fields {
     lineage: Lineage,
     #[serde(skip)]
     details: Box<ModelDetails>,
+    #[serde(skip)]
+    placed_for: crate::placer::PlacedFor,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -29,6 +29,8 @@ pub struct ModelAdvert {
     pub lineage: Lineage,
     /// Metadata for model listings. Omitted from the node status.
     pub details: Box<ModelDetails>,
+    /// Decides which networks are offered it. It never leaves its provider.
+    pub placed_for: crate::placer::PlacedFor,
 }
 
 /// Whether a node accepts jobs from other members.
@@ -192,6 +194,7 @@ impl Listed {
             context: self.context,
             lineage: self.lineage,
             details: self.details.unwrap_or_default(),
+            placed_for: crate::placer::PlacedFor::default(),
         }
     }
 }

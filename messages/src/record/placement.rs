@@ -116,7 +116,7 @@ pub enum CopyState {
     Fetching,
     /// Placement made it.
     Placed,
-    /// Its user got or loaded it, so placement never removes it.
+    /// Its user has a file of it, so placement never removes it.
     Own,
     /// It is placed, and will be removed once other computers have replaced it.
     Leaving,

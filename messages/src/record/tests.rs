@@ -6,6 +6,7 @@ use crate::{Compute, Label, List, ModelId, NostrKey, Relay};
 
 fn advert(n: u8) -> ModelAdvert {
     ModelAdvert {
+        placed_for: Default::default(),
         model: ModelId([n; 32]),
         name: Label::truncated("tiny"),
         compute: Compute {

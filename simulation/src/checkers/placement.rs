@@ -1,17 +1,22 @@
 //! Placement stays within what users allow, and never takes a copy that is needed.
 //!
 //! An order needs a budget with room for the model, and a node that is not held. When a complete
-//! copy is deleted, as many other disks as its target asks for have the model, and at least one.
+//! copy is deleted, as many other disks as its target asks for have the model, and at least one,
+//! unless its user has a file of it. A pull that has succeeded has left such a file.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::drivers::fetcher::Numbered;
 use crate::event::NodeIndex;
+use crate::node::Node;
 use crate::world::World;
 use kernel::TraceEvent;
-use messages::placer::{CopyId, Input, Order};
+use messages::placer::{CopyId, Folder, Input, Order};
 use messages::ports::fetcher::Command;
-use messages::{Address, Kind, Message, ModelId, NetworkId, Target, downloader};
+use messages::{Address, Kind, Message, Micros, ModelId, Target, downloader, library};
 use std::collections::BTreeMap;
+
+/// Longer than a round of promises.
+const RELIED_ON: Micros = Micros::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct Placement(BTreeMap<NodeIndex, Placer>);
@@ -19,7 +24,6 @@ pub(super) struct Placement(BTreeMap<NodeIndex, Placer>);
 /// What one placer has been told, and what it has done during the current event.
 #[derive(Default)]
 struct Placer {
-    networks: Vec<NetworkId>,
     budget: u64,
     is_closed: bool,
     is_held: bool,
@@ -27,12 +31,12 @@ struct Placer {
     order: Option<Order>,
     new_order: Option<ModelId>,
     deleted: Vec<ModelId>,
+    pulled: Vec<String>,
 }
 
 impl Placer {
     fn on_input(&mut self, input: &Input, found: &Findings) {
         if let Input::Network(view) = input {
-            self.networks.clone_from(&view.all);
             (self.budget, self.is_closed) = (view.sharing.budget.bytes, !view.sharing.is_open);
         } else if let Input::Terms { is_held, .. } = input {
             self.is_held = *is_held;
@@ -51,6 +55,13 @@ impl Placer {
 
 impl Checker for Placement {
     fn see(&mut self, at: &EventContext, seen: &Seen<'_>, found: &mut Findings) {
+        if let Seen::Step(Address::Downloader, ..) = seen {
+            for (_, message) in seen.told() {
+                if let Message::Library(library::Input::Downloaded(name)) = message {
+                    self.0.entry(at.node).or_default().pulled.push(name.clone());
+                }
+            }
+        }
         let Seen::Step(Address::Placer, _, event) = seen else {
             return;
         };
@@ -68,11 +79,8 @@ impl Checker for Placement {
                 }
             } else if let Message::Fetcher(Command::Placed(_, folders, _)) = message {
                 let complete = folders.iter().filter(|it| it.is_complete);
-                // The copies of a network that the node has left are of no use to it.
-                let models = complete.flat_map(|it| {
-                    let networks = placer.networks.iter();
-                    networks.filter_map(|network| CopyId::model_in(&it.name, *network))
-                });
+                let models =
+                    complete.filter_map(|it| it.name.split_once('-')?.1.parse::<ModelId>().ok());
                 placer.deleted.extend(models);
             }
         }
@@ -91,15 +99,40 @@ impl Checker for Placement {
                 found.report(node, "a copy exceeds the disk budget");
             }
         }
+        let files = world.nodes[node].disk.library.models.iter();
+        let own = files.filter(|(path, _)| CopyId::folder_of(path).is_none());
+        // A user may change a file just after its node has looked at it.
+        let lost_lately = |it: &Node| {
+            let all = it.disk.downloads.lost_at.iter();
+            all.filter(|at| world.time - **at <= RELIED_ON.0).count() as u64
+        };
+        for name in placer.pulled.drain(..) {
+            let is_placed = |it: &Folder| {
+                it.is_complete
+                    && Numbered::named(&name)
+                        .is_some_and(|model| it.name.ends_with(&model.id().to_string()))
+            };
+            if world.nodes[node]
+                .disk
+                .downloads
+                .folders()
+                .iter()
+                .any(is_placed)
+                && !own.clone().any(|(path, _)| path.ends_with(&name))
+                && lost_lately(&world.nodes[node]) == 0
+            {
+                found.report(node, "a pull ends with a copy that the network may delete");
+            }
+        }
         for model in placer.deleted.drain(..).filter_map(Numbered::with_id) {
+            if own.clone().any(|(_, it)| it.weights == model.weights())
+                || lost_lately(&world.nodes[node]) > 0
+            {
+                continue;
+            }
             let others = world.nodes.iter().filter(|it| it.index != node);
             let copies = others.filter(|it| model.is_on(&it.disk)).count() as u64;
-            // A user may delete a copy just after its node has promised to keep it.
-            let excused: u64 = world
-                .nodes
-                .iter()
-                .map(|it| it.disk.downloads.deleted_by_user)
-                .sum();
+            let excused: u64 = world.nodes.iter().map(lost_lately).sum();
             let wanted = placer
                 .targets
                 .get(&model.id())

@@ -12,7 +12,8 @@ use messages::downloader::{Downloaded, Failure, Input};
 use messages::model_name::{DEFAULT_HUB, HubName};
 use messages::placer::{self, Folder, Listing, PLACED_FOLDER, STAGING_FOLDER};
 use messages::ports::fetcher::{
-    Command, Disconnect, DownloadPlan, Event, Operation, Outcome, RemoteFile, Resolved, Unfinished,
+    Command, Disconnect, DownloadPlan, Event, MEMBERS_FOLDER, Operation, Outcome, RemoteFile,
+    Resolved, Unfinished,
 };
 use messages::wire::files::{
     FileAnswer, FileQuestion, FileRow, PIECE_BYTES, digest_of, model_name,
@@ -62,6 +63,10 @@ impl Numbered {
         (0..Self::COUNT).map(Self).find(|it| it.id() == id)
     }
 
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        name.strip_prefix("model-")?.parse().ok().map(Self)
+    }
+
     pub(crate) const fn weights(self) -> u64 {
         1_000 + self.0
     }
@@ -100,10 +105,11 @@ pub(crate) struct Files {
     pub(crate) bytes_from_hub: u64,
     /// Whether this node serves members a file that does not match its model.
     pub(crate) gives_wrong_file: bool,
-    /// Totals of placement: the bytes received, and the copies that it and the user have deleted.
+    /// Totals of placement: the bytes received, and the copies that it has deleted.
     pub(crate) bytes_placed: u64,
     pub(crate) removed: u64,
-    pub(crate) deleted_by_user: u64,
+    /// When the user has deleted or overwritten a model's file.
+    pub(crate) lost_at: Vec<Time>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -160,7 +166,12 @@ impl Files {
 
     fn resolve(&self, asked: &str) -> Resolved {
         let Some(name) = HubName::parse(asked, DEFAULT_HUB) else {
-            let there = self.has(asked).then(|| downloaded(asked));
+            let is_it = |it: &&String| it.starts_with(PLACED_FOLDER) && model_name(it) == asked;
+            let placed = self.files.keys().find(is_it).map(|it| library_path(it));
+            let mut there = self.has(asked).then(|| downloaded(asked));
+            if let Some((model, path)) = there.as_mut().zip(placed) {
+                model.path = path;
+            }
             return there.map_or(Resolved::Name, Resolved::OnDisk);
         };
         let repo = name.repo.to_ascii_lowercase();
@@ -225,11 +236,12 @@ impl Fetcher {
         match command {
             Command::Reset => self.0.clear(),
             Command::End(job) => drop(self.0.remove(&job)),
-            Command::Placed(token, delete, mut missing) => {
+            Command::Placed(token, delete, paths) => {
                 delete.iter().for_each(|it| delete_placed(disk, it));
-                missing.retain(|path| !disk.library.models.contains_key(path));
+                let look = |path: &String| (path.clone(), disk.library.content(path));
+                let files = paths.iter().map(look).collect();
                 let folders = disk.downloads.folders();
-                let listing = placer::Input::Listing(token, Listing { folders, missing });
+                let listing = placer::Input::Listing(token, Listing { folders, files });
                 out.tell(Address::Fetcher, Message::Placer(listing));
             }
             Command::Work(job, Operation::Begin(plan)) => {
@@ -255,6 +267,12 @@ impl Fetcher {
                 self.0.insert(job, Job::default());
                 tell(
                     Event::Worked(job, Outcome::Resolved(files.resolve(&asked))),
+                    out,
+                );
+            }
+            Command::Work(job, Operation::Adopt(model)) if self.0.contains_key(&job) => {
+                tell(
+                    Event::Worked(job, adopt(disk, &model).unwrap_or_else(full)),
                     out,
                 );
             }
@@ -339,7 +357,10 @@ impl Fetcher {
                 disk.library.models.insert(model.path.clone(), file);
                 Outcome::Complete(model)
             }
-            Operation::Begin(_) | Operation::Resolve(_) | Operation::Connect => return None,
+            Operation::Begin(_)
+            | Operation::Resolve(_)
+            | Operation::Connect
+            | Operation::Adopt(_) => return None,
         })
     }
 
@@ -371,6 +392,22 @@ impl Fetcher {
 
 fn library_path(path: &str) -> String {
     format!("/models/hub/{}", path.trim_end_matches(".gguf"))
+}
+
+fn adopt(disk: &mut Disk, placed: &Downloaded) -> Option<Outcome> {
+    let (files, own) = (&mut disk.downloads.files, downloaded(&placed.name));
+    let path = files
+        .keys()
+        .find(|it| library_path(it) == placed.path)?
+        .clone();
+    let model = disk.library.models.remove(&placed.path)?;
+    let file = files.remove(&path)?;
+    files.insert(
+        format!("{MEMBERS_FOLDER}/{}", path.split_once('-')?.1),
+        file,
+    );
+    disk.library.models.insert(own.path.clone(), model);
+    Some(Outcome::Complete(own))
 }
 
 fn delete_placed(disk: &mut Disk, folder: &Folder) {

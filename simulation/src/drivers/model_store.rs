@@ -5,6 +5,7 @@ use super::processes::Processes;
 use super::store::{Disk, DiskFault};
 use crate::event::{Driven, Time};
 use messages::library::{Entry, FailedModel, Input, Inventory, ModelInfo};
+use messages::placer::Content;
 use messages::ports::DriverError;
 use messages::ports::model_store::{
     Command, Event, HomeFile, Operation, Outcome, Purpose, Rejection,
@@ -58,6 +59,14 @@ impl Files {
             },
             is_checked,
         })
+    }
+
+    pub(crate) fn content(&self, path: &str) -> Content {
+        match self.inspect(path) {
+            Ok(file) if file.is_checked => Content::Model(file.id),
+            Ok(_) => Content::Unread,
+            Err(_) => Content::Missing,
+        }
     }
 
     /// The inventory at boot.

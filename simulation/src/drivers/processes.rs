@@ -390,6 +390,7 @@ fn plan_of(inventory: &Inventory) -> DevicePlan {
                 model: id,
                 name: Label::truncated(name),
                 lineage: Lineage::new(name, "text"),
+                placed_for: inventory.placed_for(id),
                 ..scripted::advert()
             }],
             remarks: Vec::new(),

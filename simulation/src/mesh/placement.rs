@@ -54,14 +54,51 @@ impl Mesh {
                 0,
             );
         } else {
-            let disk = &mut self.world.nodes[node].disk;
-            disk.downloads.deleted_by_user += u64::from(model.is_on(disk));
-            (disk.library.models).retain(|_, it| it.weights != model.weights());
-            (disk.downloads.files)
-                .retain(|path, it| !(it.is_whole && path.ends_with(&model.file())));
+            self.change_model(node, model, FileChange::Delete);
         }
         if !self.world.nodes[node].engines.is_empty() {
             self.ask_library(node, Request::Offer(name));
         }
     }
+
+    pub(crate) fn pull(&mut self, node: NodeIndex, model: Numbered, is_on: bool) {
+        use messages::downloader::Request::{Forget, Start};
+        if !self.world.nodes[node].engines.is_empty() {
+            self.ask_downloader(node, if is_on { Start } else { Forget }(model.name()));
+        }
+    }
+
+    /// The node's user changes every file of a model, and does not tell the node.
+    pub(crate) fn change_model(&mut self, node: NodeIndex, model: Numbered, how: FileChange) {
+        let (now, disk) = (self.time(), &mut self.world.nodes[node].disk);
+        let models = &mut disk.library.models;
+        let old = Vec::from_iter(models.extract_if(.., |_, it| it.weights == model.weights()));
+        if how != FileChange::Move && !old.is_empty() {
+            disk.downloads.lost_at.push(now);
+        }
+        for (path, mut file) in old {
+            if how == FileChange::Overwrite {
+                file.weights += 1_000;
+                models.insert(path, file);
+            } else if how == FileChange::Move {
+                models.insert(format!("/elsewhere/{}", model.name()), file);
+            }
+        }
+        if how != FileChange::Overwrite {
+            (disk.downloads.files)
+                .retain(|path, it| !(it.is_whole && path.ends_with(&model.file())));
+        }
+    }
+}
+
+/// What a user does to a model's file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum FileChange {
+    /// Saves other weights under its name.
+    Overwrite,
+    /// Moves it out of the node's folder.
+    Move,
+    /// Deletes it.
+    Delete,
 }

@@ -1,6 +1,7 @@
 //! User settings: changing them on a node, and reading them back from its disk.
 
 use super::Mesh;
+use super::placement::FileChange;
 use crate::drivers::fetcher::Numbered;
 use crate::drivers::store::Disk;
 use crate::event::NodeIndex;
@@ -79,6 +80,10 @@ pub(crate) enum Choice {
     },
     /// The node's user downloads the model with this number, or deletes it.
     OwnModel { model: u64, on: bool },
+    /// The node's user changes the file of the model with this number behind the node's back.
+    ModelFile { model: u64, how: FileChange },
+    /// The node's user starts to pull the model with this number, or interrupts that.
+    Pull { model: u64, on: bool },
     /// Requests for `auto` may be routed to members.
     Auto(bool),
     /// Any member may help to prefill the node's long prompts, or else only the node itself.
@@ -160,6 +165,8 @@ impl Mesh {
                 grace,
             } => self.keep(node, Numbered::new(model), copies, SECOND.times(grace)),
             Choice::OwnModel { model, on } => self.set_own_model(node, Numbered::new(model), on),
+            Choice::ModelFile { model, how } => self.change_model(node, Numbered::new(model), how),
+            Choice::Pull { model, on } => self.pull(node, Numbered::new(model), on),
             Choice::Auto(on) => set(self, Setting::Auto(on)),
             Choice::SharedPrefill(true) => set(self, Setting::SharedPrefill(SharedPrefill::On)),
             Choice::SharedPrefill(false) => set(self, Setting::SharedPrefill(SharedPrefill::Own)),

@@ -3,6 +3,7 @@
 use super::plan::{Plan, index, of, one_of};
 use super::stage::Stage;
 use crate::builder::section;
+use crate::mesh::placement::FileChange::{Delete, Move, Overwrite};
 use crate::mesh::settings::Choice;
 use crate::scenario::file::fault::{Actor, Fall, Fault};
 use crate::scenario::values::Who;
@@ -73,7 +74,7 @@ impl Placement {
         }
         let at = self.nodes[index(&mut self.draw, self.nodes.len())];
         let (model, on) = (self.draw.below(MODELS), of(&mut self.draw, 500));
-        match self.draw.below(8) {
+        match self.draw.below(11) {
             0..3 => Self::set(
                 stage,
                 at,
@@ -81,6 +82,18 @@ impl Placement {
             ),
             3..6 => Self::set(stage, 0, self.target(model)),
             6 => Self::set(stage, at, Choice::OwnModel { model, on }),
+            7 | 8 => {
+                let how = [Overwrite, Move, Delete][index(&mut self.draw, 3)];
+                Self::set(stage, at, Choice::ModelFile { model, how });
+                // Fewer copies make others rely on this one.
+                Self::set(stage, 0, self.target(model));
+            }
+            9 => {
+                for on in [true, false, true] {
+                    Self::set(stage, at, Choice::Pull { model, on });
+                    stage.wait(Micros(1 + self.draw.below(secs(2).0)));
+                }
+            }
             // A split model's helpers need its files in order to recover.
             _ if stage.plan.split().is_some() => {}
             _ => Self::set(stage, at, Choice::ShareFiles(on)),

@@ -2,6 +2,7 @@
 
 use crate::builder::section;
 use crate::drivers::fetcher::Numbered;
+use crate::mesh::placement::FileChange;
 use crate::mesh::settings::Choice;
 use crate::{DiskFault, Latency, Mesh, MeshBuilder, Nat, PathModel, millis, secs};
 use lending::Change;
@@ -110,7 +111,7 @@ fn simultaneous_removals_leave_the_target_and_the_last_copy() {
     for seed in 0..12 {
         let mut mesh = kept(seed, &[0, 99, 99, 99, 99, 99], 6);
         mesh.set_own_model(0, MODEL, false);
-        mesh.downloads_mut(0).deleted_by_user = 0;
+        mesh.downloads_mut(0).lost_at.clear();
         mesh.run_for(secs(2));
         // Each half learns of the lower target, and sees the other half as merely away.
         mesh.keep(0, MODEL, 2, GRACE);
@@ -147,14 +148,70 @@ fn withdrawn_budget_moves_a_copy_before_removing_it() {
 }
 
 #[test]
-fn own_file_that_has_vanished_cannot_stand_in_for_the_last_copy() {
-    let mut mesh = kept(10, &[0, 99], 2);
-    // The library is not told, as when a disk is unplugged.
-    mesh.world.nodes[0].disk.library.models.clear();
-    mesh.keep(0, MODEL, 1, GRACE);
+fn own_file_that_has_changed_cannot_stand_in_for_the_last_copy() {
+    for how in [FileChange::Overwrite, FileChange::Move, FileChange::Delete] {
+        let mut mesh = kept(10, &[0, 99], 2);
+        mesh.change_model(0, MODEL, how);
+        mesh.keep(0, MODEL, 1, GRACE);
+        mesh.run_for(GRACE);
+        assert!(copies(&mesh, MODEL).contains(&1), "{how:?}");
+        mesh.assert_clean();
+    }
+}
+
+#[test]
+fn pull_makes_a_copy_the_users_own_after_an_interrupted_one() {
+    let mut mesh = pool(11, &[0, 99], MODEL);
+    mesh.pull(1, MODEL, true);
+    mesh.run_for(millis(900));
+    mesh.pull(1, MODEL, false);
+    mesh.keep(0, MODEL, 2, GRACE);
+    mesh.run_for(secs(90));
+    assert_eq!(state(&mesh, 1), Some(CopyState::Placed));
+    mesh.pull(1, MODEL, true);
+    mesh.keep(0, MODEL, 0, GRACE);
     mesh.run_for(GRACE);
-    assert_eq!(copies(&mesh, MODEL), [1]);
+    assert_eq!(copies(&mesh, MODEL), [0, 1]);
     mesh.assert_clean();
+}
+
+#[test]
+fn copy_goes_with_its_target_whatever_its_user_has_loaded() {
+    let acts: [fn(&mut Mesh); 2] = [
+        |mesh| mesh.ask_library(1, messages::library::Request::Load(MODEL.name())),
+        |mesh| mesh.set_own_model(1, MODEL, true),
+    ];
+    for act in acts {
+        let mut mesh = kept(12, &[0, 99], 2);
+        act(&mut mesh);
+        mesh.run_for(secs(5));
+        mesh.keep(0, MODEL, 0, GRACE);
+        mesh.run_for(GRACE);
+        assert_eq!(mesh.downloads(1).folders(), []);
+        assert!(mesh.library(1).iter().all(|it| !it.contains("_placed")));
+        mesh.assert_clean();
+    }
+}
+
+#[test]
+fn ended_target_loses_its_copies_beside_a_full_list_of_others() {
+    let mut mesh = kept(13, &[0, 99], 2);
+    let other = |number| {
+        let target = Target {
+            copies: 1,
+            bytes: u64::MAX,
+            ..Target::default()
+        };
+        target.fact(messages::ModelId([number; 32]))
+    };
+    for number in 0..48 {
+        let facts = vec![other(number)];
+        mesh.ask_records(0, messages::gossip_store::AdminRequest::Publish(facts));
+        mesh.run_for(millis(100));
+    }
+    mesh.keep(0, MODEL, 0, GRACE);
+    mesh.run_for(GRACE);
+    assert_eq!(copies(&mesh, MODEL), [0]);
 }
 
 #[test]

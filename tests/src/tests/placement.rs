@@ -121,6 +121,54 @@ fn copy_answers_to_an_ollama_name_and_pull_makes_it_the_users_own() {
     });
 }
 
+/// An owner with its own file of the model, and a member that keeps a copy.
+fn with_copy(file: &Path) -> (Node, Node) {
+    let owner = provider(file);
+    let other = member(&Folder::new(), &owner);
+    out(&owner, &["models", "keep", "smol", "--copies", "2"]);
+    wait_for_copies(&other, 2, "");
+    (owner, other)
+}
+
+#[test]
+fn a_copy_belongs_to_its_network_until_it_is_pulled() {
+    let (owner, ben) = with_copy(&file("smol.gguf"));
+    let friend = Node::serve(&Folder::new(), &["--join", &ticket(&ben)]);
+    friend.wait_for_peers(1);
+    let body = json!({ "model": "smol", "prompt": "Hi", "max_tokens": 1 }).to_string();
+    let ask = |node: &Node| crate::post(&node.api, "/v1/completions", &body).status;
+    assert_eq!([ask(&ben), ask(&friend)], [200, 404]);
+    assert!(!run(&friend, &["pull", "smol"]).status.success());
+
+    // What an interrupted pull leaves.
+    let digest = availability(&owner)["digest"].take();
+    let begun = ben
+        .home
+        .path()
+        .join("models/hub/_members")
+        .join(digest.as_str().unwrap());
+    fs::create_dir_all(&begun).unwrap();
+    fs::write(begun.join("smol.gguf.part"), "GGUF").unwrap();
+    out(&ben, &["pull", "smol"]);
+    assert_eq!(placed_files(&ben.home), 0);
+    until("it is his to share", || ask(&friend) == 200);
+}
+
+#[test]
+fn the_status_follows_a_pause_and_leaving_deletes_a_loaded_copy() {
+    let (owner, mut other) = with_copy(&file("smol.gguf"));
+    out(&other, &["models", "load", "smol", "--wait"]);
+    out(&other, &["pause"]);
+    wait_for_copies(&owner, 1, &other.id);
+    let network = json_of(&owner, &["members"])["network"].take();
+    out(&other, &["stop"]);
+    assert!(other.wait());
+    out(&other.home, &["leave", network.as_str().unwrap()]);
+    assert_eq!(placed_files(&other.home), 0);
+    let served = fs::read_to_string(other.home.path().join("served"));
+    assert_eq!(served.unwrap_or_default(), "");
+}
+
 #[test]
 fn damaged_source_leaves_a_status_and_no_partial_model() {
     let folder = Folder::new();

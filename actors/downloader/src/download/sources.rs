@@ -6,8 +6,8 @@ use crate::members::{Group, Survey};
 use kernel::Outbox;
 use kernel::pieces::QUESTION_WAIT;
 use messages::downloader::{Failure, Providers, Served, Wanted};
-use messages::placer::STAGING_FOLDER;
-use messages::ports::fetcher::{DownloadPlan, MEMBERS_FOLDER, Resolved};
+use messages::placer::{CopyId, STAGING_FOLDER};
+use messages::ports::fetcher::{DownloadPlan, MEMBERS_FOLDER, Operation, Resolved};
 use messages::wire::files::{FileQuestion, model_name};
 use messages::{Message, Micros, Mono, observer};
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,11 @@ impl Download {
             (self.entry.file.as_ref()).is_some_and(|it| !it.starts_with(MEMBERS_FOLDER));
         let mut alternative = None;
         let (name, of_hub, otherwise) = match resolved {
+            // The network could delete it at any time.
+            Resolved::OnDisk(model) if CopyId::folder_of(&model.path).is_some() => {
+                let token = self.job;
+                return Job { token, out }.work(Operation::Adopt(model));
+            }
             Resolved::OnDisk(model) => return self.end(Ok(model), out),
             Resolved::Name => (asked.clone(), None, Err(Failure::Unknown(asked))),
             // Switching to a member's similarly named model would orphan the partial hub download.

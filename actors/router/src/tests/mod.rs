@@ -36,6 +36,7 @@ pub(super) const fn local_via(device: u16) -> Via {
 /// An advert whose model id is `digest` repeated, on an engine named `compute`.
 pub(super) fn advert(name: &str, digest: u8, compute: &str) -> ModelAdvert {
     ModelAdvert {
+        placed_for: Default::default(),
         model: ModelId([digest; 32]),
         name: Label::truncated(name),
         compute: Compute {

@@ -42,6 +42,7 @@ pub(super) fn leave(home: &Path, network: NetworkId) -> Result<Output> {
              networks."
         )
     })?;
+    delete_copies(home.path(), network)?;
     database.leave(network)?;
     // Parts of models are fetched again from the networks that remain.
     node::remove_stages(home.path());
@@ -49,6 +50,11 @@ pub(super) fn leave(home: &Path, network: NetworkId) -> Result<Output> {
     let _ = std::fs::remove_file(node::key_file(home.path(), joined.owner));
     let json = json!({ "left": network.to_string() });
     Ok(Output::new(json, [format!("left {network}")]))
+}
+
+/// Comes first, so that the same command can be given again if it fails.
+pub(super) fn delete_copies(home: &Path, network: NetworkId) -> Result<()> {
+    hub::delete_copies(home, network).context("The network's copies could not be deleted")
 }
 
 pub(super) fn export_state(home: &Path, file: &Path) -> Result<Output> {

@@ -91,7 +91,8 @@ pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<O
             let name = client(home).network(id)?.name();
             ensure!(
                 is_sure,
-                "This will stop mesh-node and leave {name}. Add `--yes` to continue."
+                "This will stop mesh-node, leave {name}, and delete any copies of models that it \
+                 keeps here. Add `--yes` to continue."
             );
             for rejoin in begin_leaving(home, id)? {
                 crate::print::note(&rejoin.to_become_controller());
@@ -135,6 +136,7 @@ pub(super) fn finish_leaving(home: &Path, id: NetworkId) -> Result<()> {
     }
     let (signer, home) = (moving::identity_of(home)?, Home::open(home)?);
     let database = Database::open(&home)?;
+    moving::delete_copies(home.path(), id)?;
     OwnNetwork::of(&signer, &database)?.leave(&database, now())?;
     Ok(())
 }

@@ -82,7 +82,10 @@ impl SharedFiles<'_> {
         | FileQuestion::Digests(PieceId { model: id, .. })
         | FileQuestion::Piece(PieceId { model: id, .. })) = question;
         let model = self.engines.and_then(|engines| engines.file(id));
-        match model.filter(|model| model.name != BUILTIN) {
+        let is_theirs = |model: &models::ModelFile| {
+            (networks.iter()).any(|it| model.placed_for.allows(*it) && shares(it))
+        };
+        match model.filter(|model| model.name != BUILTIN && is_theirs(model)) {
             None => refused("it does not serve this model"),
             // Another file may have taken the place of the one that was digested.
             Some(model) => match model.unchanged() {

@@ -94,7 +94,7 @@ impl Availability {
         }
         let row = |copies: &ModelCopies| {
             let target = targets.iter().find(|it| it.model == copies.model);
-            ModelAvailability::new(copies, target.copied(), &names)
+            ModelAvailability::new(copies, target.copied(), snapshot, &names)
         };
         let mut models = Vec::from_iter(all.iter().map(row));
         models.sort_by(|one, other| one.name.cmp(&other.name));
@@ -109,11 +109,20 @@ impl Availability {
 }
 
 impl ModelAvailability {
-    fn new(copies: &ModelCopies, target: Option<&TargetFact>, names: &Names) -> Self {
+    fn new(
+        copies: &ModelCopies,
+        target: Option<&TargetFact>,
+        snapshot: &Snapshot,
+        names: &Names,
+    ) -> Self {
         let mut nodes = copies.nodes.clone();
-        // In a large network, the placer also knows of computers without a session.
+        // In a large network, the placer also knows of computers without a session. Of the others,
+        // the status knows sooner.
+        let me = snapshot.members().filter_map(|(_, it)| it.members.first());
+        let peers = snapshot.peers().map(|(_, node, _)| node);
+        let near = Vec::from_iter(peers.chain(me.map(|it| it.node)));
         let online = target.into_iter().flat_map(|it| &it.online);
-        nodes.extend(online.filter(|it| !copies.nodes.contains(it)));
+        nodes.extend(online.filter(|it| !copies.nodes.contains(it) && !near.contains(it)));
         let summary = match nodes.len() {
             0 => "On no computer that is online".to_owned(),
             1 => format!("Only on {}", listed(&nodes, names)),
@@ -270,6 +279,7 @@ pub(crate) fn keep(node: &Node, asked: &Keep) -> Result<Outcome<ModelAvailabilit
     Ok(Outcome::new(ModelAvailability::new(
         &copies,
         fact,
+        &snapshot,
         &snapshot.names(),
     )))
 }

@@ -20,6 +20,7 @@ pub const CONTEXT_TOKENS: u32 = 131_072;
 #[must_use]
 pub fn advert() -> ModelAdvert {
     ModelAdvert {
+        placed_for: Default::default(),
         model: model(),
         name: Label::truncated("scripted"),
         compute: Compute {
@@ -42,6 +43,7 @@ pub fn model() -> ModelId {
 #[must_use]
 pub fn plain(number: u8, name: &str) -> ModelAdvert {
     ModelAdvert {
+        placed_for: Default::default(),
         model: ModelId([number; 32]),
         name: Label::truncated(name),
         compute: Compute::default(),

@@ -287,6 +287,7 @@ mod tests {
 
     fn advert(name: &str, lineage: Lineage, compute: Compute) -> ModelAdvert {
         ModelAdvert {
+            placed_for: Default::default(),
             model: ModelId([0; 32]),
             name: Label::truncated(name),
             compute,

@@ -9,6 +9,8 @@ mod list;
 mod placed;
 mod resolve;
 
+pub use placed::delete_copies;
+
 use crate::{Places, Settings};
 use host::{Driver, Port};
 use job::Job;

@@ -27,7 +27,7 @@ mod standalone;
 mod tests;
 
 pub use client::{Hub, HubError, Settings};
-pub use fetcher::{Fetcher, FetcherConfig};
+pub use fetcher::{Fetcher, FetcherConfig, delete_copies};
 pub use local_models::{LocalModel, LocalModels, Owner, Places};
 pub use messages::model_name::{HubName, Pick};
 pub use part::is_busy;

@@ -244,6 +244,7 @@ impl Offered {
             false => "",
         };
         ModelAdvert {
+            placed_for: Default::default(),
             model: ModelId(Digest::of("mesh-node upstream model v1", &parts).0),
             name: Label::truncated(name),
             compute: Compute {

@@ -7,6 +7,7 @@ use digests::Digests;
 use draft::Draft;
 use find::{model_name, named, parts_of};
 use messages::limits::REASON_BYTES_MAX;
+use messages::placer::PlacedFor;
 use messages::preset::Preset;
 use messages::wire::files::FileHasher;
 use messages::{Compute, Digest, Label, Lineage, ModelAdvert, ModelDetails, ModelId};
@@ -55,6 +56,8 @@ pub struct ModelFile {
     pub name: String,
     /// Aliases: the names of other files with identical contents.
     pub also: Vec<String>,
+    /// The networks that it belongs to.
+    pub placed_for: PlacedFor,
     /// Ollama's settings for some of these names. They do not affect the model id.
     pub modelfiles: BTreeMap<String, Modelfile>,
     /// The path. For a multi-part model, the first file, from which llama.cpp finds the rest.
@@ -252,6 +255,7 @@ impl ModelFile {
         Self {
             name: String::new(),
             also: Vec::new(),
+            placed_for: PlacedFor::default(),
             modelfiles: BTreeMap::new(),
             path: PathBuf::new(),
             parts: Vec::new(),
@@ -381,6 +385,7 @@ impl ModelFile {
             context,
             lineage: self.lineage().seeing(sees),
             details: Box::new(self.details(name)),
+            placed_for: self.placed_for.clone(),
         };
         names.map(advert).collect()
     }
@@ -458,6 +463,7 @@ fn inspect(name: String, path: &Path) -> Result<Surveyed, String> {
         modelfiles: modelfile.map(|it| (name.clone(), it)).into_iter().collect(),
         name,
         also: Vec::new(),
+        placed_for: PlacedFor::default(),
         path: parts[0].clone(),
         digest: Digest::of("mesh-node provisional model v1", &[place]),
         draft: writes.then(|| Draft::beside(&files, &header)).flatten(),

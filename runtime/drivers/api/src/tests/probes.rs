@@ -26,6 +26,7 @@ pub(super) enum Seen {
 
 pub(super) fn advert(name: &str) -> ModelAdvert {
     ModelAdvert {
+        placed_for: Default::default(),
         model: ModelId([name.len() as u8; 32]),
         name: Label::truncated(name),
         compute: Compute {

@@ -73,6 +73,7 @@ impl Job {
             Operation::Connect => self.connect(is_ended, tell).map(Outcome::Disconnected),
             Operation::Finish => self.finish(is_ended),
             Operation::Complete(model) => self.complete(model),
+            Operation::Adopt(model) => self.adopt(model),
         };
         if outcome.is_err() {
             self.has_failed = true;
@@ -232,6 +233,16 @@ impl Job {
         fs::rename(&underway, &place).map_err(disk)?;
         models::remember_digest(&place, digest, &self.config.home).map_err(disk)?;
         Ok(Outcome::Finished)
+    }
+
+    fn adopt(&self, Downloaded { name, path }: Downloaded) -> Result<Outcome, Failure> {
+        let placed = Path::new(&path);
+        let own = super::placed::adopt(&self.config.home, placed);
+        let path = own
+            .map_err(|why| on_disk(placed, &why))?
+            .display()
+            .to_string();
+        Ok(Outcome::Complete(Downloaded { name, path }))
     }
 
     fn complete(&self, expected: Option<ModelId>) -> Result<Outcome, Failure> {

@@ -29,15 +29,16 @@ pub(super) fn run(home: &Path, command: Command, is_ended: &AtomicBool) -> Optio
         Command::Save(token, all) => {
             Event::Saved(token, write(&folder, &all).inspect_err(warn).is_ok())
         }
-        Command::Placed(token, delete, mut missing) => {
+        Command::Placed(token, delete, paths) => {
             for folder in delete {
                 if let Err(error) = placed::delete(home, &folder) {
                     tracing::warn!("the copy {} was not deleted: {error}", folder.name);
                 }
             }
-            missing.retain(|path| !Path::new(path).is_file());
+            let look = |path: String| (path.clone(), placed::content(home, &path));
+            let files = paths.into_iter().map(look).collect();
             let folders = placed::list(home);
-            Event::Placed(token, Listing { folders, missing })
+            Event::Placed(token, Listing { folders, files })
         }
         Command::Reset | Command::Work(..) | Command::End(_) => return None,
     })

@@ -1,7 +1,10 @@
 //! The folders of the copies that this node keeps for its networks.
 
 use crate::LocalModels;
-use messages::placer::{Folder, PLACED_FOLDER, STAGING_FOLDER};
+use crate::part::is_locked;
+use messages::NetworkId;
+use messages::placer::{Content, CopyId, Folder, PLACED_FOLDER, STAGING_FOLDER};
+use models::Checked;
 use platform::files;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -23,20 +26,52 @@ pub(super) fn publish(home: &Path, name: &str) -> io::Result<PathBuf> {
     let folder = path_of(home, name, true);
     files::make_folder(&path_of(home, "", true))?;
     // Its user may have deleted the model, but not the folder.
-    let _ = fs::remove_dir_all(&folder);
+    remove_any(&folder)?;
     fs::rename(path_of(home, name, false), &folder)?;
     Ok(folder)
 }
 
 /// Makes a placed copy the user's own, like any copy from members, and returns its new path.
-pub(super) fn adopt(home: &Path, file: &Path) -> Option<PathBuf> {
-    let folder = file.parent()?;
-    let name = folder.strip_prefix(path_of(home, "", true)).ok()?;
-    let (_, model) = name.to_str()?.split_once('-')?;
-    let members = LocalModels::of_members(home);
-    files::make_folder(&members).ok()?;
-    fs::rename(folder, members.join(model)).ok()?;
-    Some(members.join(model).join(file.file_name()?))
+pub(super) fn adopt(home: &Path, file: &Path) -> io::Result<PathBuf> {
+    let name = file.to_str().and_then(CopyId::folder_of);
+    let (_, model) = (name.and_then(|it| it.split_once('-'))).ok_or(io::ErrorKind::InvalidInput)?;
+    let (members, from) = (LocalModels::of_members(home), file.with_file_name(""));
+    let folder = members.join(model);
+    files::make_folder(&members)?;
+    // An interrupted download of the same model.
+    if folder.exists() && from.exists() {
+        if entries(&folder).any(|it| is_locked(&it.path())) {
+            return Err(io::Error::other("another download is writing this model"));
+        }
+        fs::remove_dir_all(&folder)?;
+    }
+    fs::rename(from, &folder)?;
+    Ok(folder.join(file.file_name().unwrap_or_default()))
+}
+
+/// Deletes the copies of a network that the node of this home has left, while it is stopped.
+///
+/// # Errors
+/// The system's.
+pub fn delete_copies(home: &Path, network: NetworkId) -> io::Result<()> {
+    let is_its = |folder: &str| CopyId::model_in(folder, network).is_some();
+    driver_store::served::remove(home, |line| CopyId::folder_of(line).is_some_and(is_its))?;
+    let mut all = list(home).into_iter().filter(|it| is_its(&it.name));
+    all.try_for_each(|it| delete(home, &it))
+}
+
+/// It hashes nothing: a digest is remembered for as long as its file is unchanged.
+pub(super) fn content(home: &Path, path: &str) -> Content {
+    match models::survey(path, home) {
+        Err(_) => Content::Missing,
+        Ok(found) if found.unread(home) > 0 => Content::Unread,
+        Ok(found) => (found.digest(home, &Checked::default()))
+            .map_or(Content::Unread, |it| Content::Model(it.id())),
+    }
+}
+
+fn entries(folder: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
+    fs::read_dir(folder).into_iter().flatten().flatten()
 }
 
 /// Deletes a copy. It is unpublished in one step, so that no part of a model remains listed.
@@ -44,17 +79,23 @@ pub(super) fn delete(home: &Path, folder: &Folder) -> io::Result<()> {
     let staged = path_of(home, &folder.name, false);
     if folder.is_complete {
         files::make_folder(&path_of(home, "", false))?;
-        let _ = fs::remove_dir_all(&staged);
+        remove_any(&staged)?;
         fs::rename(path_of(home, &folder.name, true), &staged)?;
     }
-    fs::remove_dir_all(staged)
+    remove_any(&staged)
+}
+
+fn remove_any(folder: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        done => done,
+    }
 }
 
 pub(super) fn list(home: &Path) -> Vec<Folder> {
-    let entries = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten();
     let of = |is_complete| {
-        entries(path_of(home, "", is_complete)).filter_map(move |entry| {
-            let files = entries(entry.path()).filter_map(|it| it.metadata().ok());
+        entries(&path_of(home, "", is_complete)).filter_map(move |entry| {
+            let files = entries(&entry.path()).filter_map(|it| it.metadata().ok());
             let bytes = files.map(|it| it.len()).sum();
             let name = entry.file_name().into_string().ok()?;
             let folder = Folder {

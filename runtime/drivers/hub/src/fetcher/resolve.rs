@@ -235,17 +235,10 @@ fn of_hub(error: HubError) -> Failure {
 fn on_disk(config: &FetcherConfig, asked: &str) -> Result<Resolved, Failure> {
     let local = LocalModels::look(&config.home, &config.places);
     match local.resolve(asked, config.hub.endpoint(), Quantization::Any) {
-        Ok(model) if is_whole(&config.home, model) => {
-            let adopted = super::placed::adopt(&config.home, &model.path);
-            Ok(Resolved::OnDisk(Downloaded {
-                name: model.name.clone(),
-                path: adopted
-                    .as_ref()
-                    .unwrap_or(&model.path)
-                    .display()
-                    .to_string(),
-            }))
-        }
+        Ok(model) if is_whole(&config.home, model) => Ok(Resolved::OnDisk(Downloaded {
+            name: model.name.clone(),
+            path: model.path.display().to_string(),
+        })),
         Ok(LocalModel {
             name,
             repo: Some(repo),

@@ -42,7 +42,8 @@ export function leaveButton(network) {
   const isLastOwner =
     meIn(network)?.role.endsWith("owner") && others.every((it) => !it.role.endsWith("owner"));
   const cost = [
-    "Your chats and models stay. To come back, you need a new invitation.",
+    "Your chats and your own models stay. Any copies of models that the network keeps here are deleted.",
+    "To come back, you need a new invitation.",
     isLastOwner &&
       "The network continues without an owner: its members can invite, but cannot remove each other.",
     "mesh-node restarts, which takes a few seconds.",

@@ -31,6 +31,9 @@ impl Found {
                 None => {}
             }
         }
+        for model in &mut found.models {
+            model.placed_for = inventory.placed_for(model.id());
+        }
         let failed = inventory.failed.iter().map(|failed| Unserved {
             name: failed.name.clone(),
             why: failed.why.clone(),
