@@ -119,6 +119,7 @@ impl Fixture {
                 self.begun = plan.title;
                 return Vec::new();
             }
+            Operation::Adopt(model) => Outcome::Complete(model),
             Operation::Open(_) => Outcome::Opened(self.done),
             Operation::Append(offset, piece) => {
                 assert_eq!(

@@ -50,7 +50,7 @@ fn with_models(mut state: State, node: &Node) -> Result<State, operations::Error
     for (id, device) in snapshot.devices() {
         let files = snapshot.files(id);
         let is_loading = files.iter().any(|it| it.state == ModelState::Loading);
-        state.is_loading |= is_loading || device.is_loading();
+        state.is_loading |= is_loading || device.is_loading;
         for file in files {
             match file.state {
                 ModelState::Loading | ModelState::Loaded => names.push(file.name.to_string()),

@@ -295,10 +295,8 @@ impl Fetcher {
         let path_of =
             |plan: &DownloadPlan, at: usize| format!("{}/{}", plan.folder, plan.files[at].path);
         let plan = job.plan.as_ref()?;
-        let (length, is_staged) = (
-            plan.files.first()?.bytes,
-            plan.folder.starts_with(STAGING_FOLDER),
-        );
+        let length = plan.files.first()?.bytes;
+        let is_staged = plan.folder.starts_with(STAGING_FOLDER);
         Some(match operation {
             Operation::Open(at) => {
                 let path = path_of(job.plan.as_ref()?, at);
@@ -341,10 +339,8 @@ impl Fetcher {
                 let mut model = downloaded(&model_name(&path));
                 let numbered = expected.and_then(Numbered::with_id);
                 if is_staged {
-                    let (placed, file) = (
-                        path.replace(STAGING_FOLDER, PLACED_FOLDER),
-                        files.remove(&path)?,
-                    );
+                    let placed = path.replace(STAGING_FOLDER, PLACED_FOLDER);
+                    let file = files.remove(&path)?;
                     model.path = library_path(&placed);
                     files.insert(placed, file);
                 }

@@ -127,6 +127,7 @@ impl Mesh {
     pub(crate) fn choose(&mut self, node: NodeIndex, choice: &Choice) {
         let rule = |mesh: &mut Self, change| mesh.change_rules(node, vec![change]);
         let set = |mesh: &mut Self, it| mesh.ask_records(node, AdminRequest::Set(vec![it]));
+        let personal = |name: &str| Change::KeyKind(Name::new(name), Some(KeyKind::Personal));
         let person = Name::new(PERSON);
         match *choice {
             Choice::WhenIdle(on) => rule(self, Change::WhenIdle(on)),
@@ -140,10 +141,7 @@ impl Mesh {
                 rule(self, Change::Key(Name::new(name), key));
             }
             Choice::ProxyKeys(on) => rule(self, Change::ProxyKeys(Some(on))),
-            Choice::PersonalKey(ref name) => rule(
-                self,
-                Change::KeyKind(Name::new(name), Some(KeyKind::Personal)),
-            ),
+            Choice::PersonalKey(ref name) => rule(self, personal(name)),
             Choice::Entry(on) => rule(self, Change::Entry(on.then_some(self.network))),
             Choice::NetworkKey {
                 number,
