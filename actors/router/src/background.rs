@@ -9,7 +9,7 @@ use kernel::Outbox;
 use messages::router::{Background, NoRoute, Query, Via, WhyNot};
 use messages::{Address, Digest, Micros, Mono, RequestId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// This node's background requests. The gateway limits their number.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -19,6 +19,8 @@ pub(crate) struct BackgroundQueue {
     placed: BTreeMap<RequestId, (Via, Digest)>,
     /// Providers that have refused a job, and when they may be tried again.
     backoff: BTreeMap<Via, Mono>,
+    /// The requests whose model has had a provider. They wait for one to return.
+    known: BTreeSet<RequestId>,
 }
 
 impl BackgroundQueue {
@@ -36,7 +38,12 @@ impl BackgroundQueue {
         }
     }
 
-    pub(crate) fn remove(&mut self, request: RequestId) {
+    pub(crate) fn forget(&mut self, request: RequestId) {
+        self.known.remove(&request);
+        self.remove(request);
+    }
+
+    fn remove(&mut self, request: RequestId) {
         self.waiting.remove(&request);
         self.placed.remove(&request);
     }
@@ -133,7 +140,15 @@ impl Router {
         let mut others = Vec::new();
         let verdict = choose(&mut self.table, &mut self.entropy, now, query, &mut others);
         let is_paused = others.iter().any(|it| it.why == WhyNot::NotShared);
+        let known = &mut self.table.background.known;
+        if is_paused || matches!(verdict, Ok(_) | Err(NoRoute::Busy { .. })) {
+            known.insert(query.request);
+        }
+        let is_absent = |why| matches!(why, WhyNot::Silent | WhyNot::Unanswered);
+        let may_return =
+            known.contains(&query.request) && others.iter().all(|it| is_absent(it.why));
         match (&verdict, query.background) {
+            (Err(NoRoute::UnknownModel | NoRoute::NoneLeft), _) if may_return => return false,
             (Ok(choice), Some(it)) => {
                 (self.table.background.placed).insert(query.request, (choice.via, it.tenant));
             }

@@ -315,7 +315,7 @@ impl Router {
 
     fn on_down(&mut self, now: Mono, who: Address, why: &Exit, out: &mut Outbox) {
         if let Address::Proxy(request) = who {
-            self.table.background.remove(request);
+            self.table.background.forget(request);
             return self.dispatch(now, out);
         }
         kernel::sometimes!(why.is_crash(), "router: a provider's reporter crashes");
