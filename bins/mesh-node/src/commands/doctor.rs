@@ -65,7 +65,13 @@ pub(super) fn run(home: &Path) -> Output {
     ));
     #[cfg(feature = "llama")]
     findings.push(system::build(&node::missing_optimisations()));
-    findings.extend(system::model(home));
+    let is_entry = super::client(home)
+        .rules()
+        .is_ok_and(|it| it.rules.entry.is_some());
+    // An entry has its models elsewhere.
+    if !is_entry {
+        findings.extend(system::model(home));
+    }
     findings.extend(proxies::examine(home));
     findings.extend(system::firewall());
     findings.extend(system::local_network(
@@ -86,6 +92,7 @@ pub(super) fn run(home: &Path) -> Output {
                 searches: rules.local_search == Some(true),
             };
             findings.extend(examine(about.why_not.as_deref(), own, &snapshot));
+            findings.extend(is_entry.then(|| of_outage(&snapshot)).flatten());
             findings.extend(rules.wake.then(|| card::examine(&snapshot)));
             let is_public = relays.any(|relay| relay.trim().eq_ignore_ascii_case(PUBLIC));
             let is_asked = flags.port_mapping || file.port_mapping || is_public;
@@ -252,6 +259,28 @@ fn examine(why_not: Option<&str>, own: Own, snapshot: &Snapshot) -> Vec<Finding>
     findings.push(of_models(snapshot));
     findings.extend(Availability::of(snapshot).models.iter().map(of_copies));
     findings
+}
+
+/// An entry's clients depend on the other computers, unless those sleep until they are needed.
+fn of_outage(snapshot: &Snapshot) -> Option<Finding> {
+    let unreached = snapshot
+        .networks()
+        .flat_map(|(_, it)| it.unreached.iter().map(|it| it.peer));
+    let silent = snapshot
+        .peers()
+        .filter(|(.., it)| it.is_active() && !it.fresh);
+    let sleeps = |node: &NodeId| {
+        snapshot
+            .sleepers()
+            .any(|it| it.node == *node && it.state.is_offered())
+    };
+    let lost = unreached
+        .chain(silent.map(|it| it.1))
+        .filter(|it| !sleeps(it));
+    let names = snapshot.names();
+    let lost = Vec::from_iter(lost.map(|it| names.node(it)));
+    let next = "Check that they are on, and running mesh-node.";
+    (!lost.is_empty()).then(|| fault("entry", format!("no answer from {}", lost.join(", ")), next))
 }
 
 fn of_copies(it: &ModelAvailability) -> Finding {

@@ -164,7 +164,19 @@ fn places_of(columns: &[Column], width: u16) -> Vec<usize> {
 
 fn table_of(rows: &[Row], columns: &[Column], width: u16, style: Styles) -> Table<'static> {
     let places = places_of(columns, width);
-    let columns: Vec<Column> = places.iter().map(|at| columns[*at]).collect();
+    let mut columns: Vec<Column> = places.iter().map(|at| columns[*at]).collect();
+    // Columns grow to their longest text, with half of the room that the one without a width would get.
+    let least: u16 = columns.iter().map(|column| column.width + 1).sum();
+    let mut spare = width.saturating_sub(least + 2 * REST_MIN) / 2;
+    for (at, column) in places.iter().zip(&mut columns).filter(|it| it.1.width > 0) {
+        let cells = rows.iter().filter_map(|row| row.cells.get(*at));
+        let longest = cells.map(|it| it.chars().count()).max().unwrap_or(0);
+        let more = u16::try_from(longest)
+            .unwrap_or(u16::MAX)
+            .saturating_sub(column.width)
+            .min(spare);
+        (column.width, spare) = (column.width + more, spare - more);
+    }
     let widths = columns.iter().map(|column| match column.width {
         0 => Constraint::Fill(1),
         width => Constraint::Length(width),

@@ -10,7 +10,7 @@ use platform::Locked;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Mutex;
-use tracing::info;
+use tracing::{info, warn};
 
 /// Deduplicates refusal log lines, because any peer can trigger refusals at any rate.
 #[derive(Debug, Default)]
@@ -29,7 +29,21 @@ impl Refusals {
     /// peer is gone.
     pub(crate) fn follow(&self, now: impl FnOnce() -> Mono, effect: &Effect) {
         if let Some((peer, text, why)) = self.line(now, effect) {
-            info!(peer = %peer.short(), %why, "{text}");
+            let is_lost = matches!(
+                effect,
+                Effect::Tell(Message::Roster(
+                    _,
+                    roster::Input::Ended {
+                        why: Ended::LinkLost(_),
+                        ..
+                    }
+                ))
+            );
+            if is_lost {
+                warn!(peer = %peer.short(), %why, "{text}");
+            } else {
+                info!(peer = %peer.short(), %why, "{text}");
+            }
         }
     }
 

@@ -26,6 +26,10 @@ pub(super) fn advice(why: &DialError, own: Own, snapshot: &Snapshot) -> Option<&
              ports, so you need a relay (see docs/guides/relay.md). `mesh-node doctor` there \
              confirms it.",
         ),
+        // A new router would have moved the others too.
+        Some(Mapping::Unanswered) | None if snapshot.peers().any(|it| it.2.fresh) => {
+            Some("Check that it is on, and running mesh-node. Then run `mesh-node doctor` there.")
+        }
         Some(Mapping::Unanswered) | None => (!own.searches).then_some(
             "If it is on, its address may have changed, as with a new router. Choose \"Look for my \
              computers\" on the page, or run `mesh-node network set local-search on`.",
