@@ -347,7 +347,10 @@ impl Machine for Lender {
                 self.review(now, out);
             }
             Input::Network(view) => self.on_network(now, &view, out),
-            Input::Flush => self.storage.flush(lending, out),
+            Input::Flush => {
+                self.networks.is_stopping = true;
+                self.storage.flush(lending, out);
+            }
         }
         self.advance(now, out);
         Ok(())

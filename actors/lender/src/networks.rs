@@ -11,6 +11,8 @@ pub(crate) struct Networks {
     /// The earliest time for the next publication.
     quiet_until: Mono,
     publish_at: Option<Mono>,
+    /// Whether the node is stopping, so that a count may not outlive a pause.
+    pub(crate) is_stopping: bool,
 }
 
 impl Networks {
@@ -23,6 +25,9 @@ impl Networks {
             self.is_following = true;
             out.watch(Address::Observer);
             subscribe(out);
+        }
+        if self.is_stopping {
+            self.quiet_until = now;
         }
         self.publish_at = (lending.network_wide.is_changed()).then_some(self.quiet_until);
         if self.publish_at.take_if(|at| *at <= now).is_none() {

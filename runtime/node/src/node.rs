@@ -371,6 +371,7 @@ impl Node {
             is_isolated: options.is_isolated,
         };
         let system = start_actors(factory, workers).await?;
+        mark_running(home.path());
         Ok(Self {
             traces: exporter.and_then(|exporter| Traces::begin(exporter, system.directory())),
             system,
@@ -477,6 +478,7 @@ impl Node {
         tokio::time::sleep(notice).await;
         let admitted = self.services.ready.stop_admitting();
         while admitted.strong_count() > 0 {
+            self.services.running.front.end_waiting_background();
             tokio::time::sleep(DRAIN_LOOK).await;
         }
         self.without(|who| matches!(who, Address::Proxy(_))).await;
@@ -499,11 +501,16 @@ impl Node {
         self.withdraw().await;
         // This node's requests may yet look for another provider, and the next provider of a
         // member's answer needs a session to copy its cache.
+        let had_requests = self.system.directory().has_any(is_request);
         let gone = self.without(is_request);
         if tokio::time::timeout(drain, gone).await.is_err() {
             tracing::warn!(
                 "some answers were still running: other computers will continue them if they can"
             );
+        }
+        if had_requests {
+            // Their counts are on the way to the other entries.
+            tokio::time::sleep(WITHDRAWAL).await;
         }
         self.leave_peers();
         let flush = |system: &ActorSystem, group| {
@@ -513,6 +520,9 @@ impl Node {
         };
         self.system.stop_with(flush).await;
         self.services.actors.close();
+        if let Err(error) = std::fs::remove_file(self.services.home.join(platform::home::RUNNING)) {
+            tracing::debug!("the next start may report an unclean end: {error}");
+        }
         if let Some(traces) = self.traces {
             traces.end().await;
         }
@@ -562,6 +572,7 @@ impl Node {
     /// Waits until there are no such actors.
     async fn without(&self, such: impl Fn(&Address) -> bool) {
         while self.system.directory().has_any(&such) {
+            self.services.running.front.end_waiting_background();
             tokio::time::sleep(DRAIN_LOOK).await;
         }
     }
@@ -585,6 +596,13 @@ fn open_home(path: &std::path::Path) -> Result<Home, StartError> {
     let _ = std::fs::remove_dir_all(home.path().join(platform::home::EXPORTS));
     built_in::sweep(home.path());
     Ok(home)
+}
+
+fn mark_running(home: &std::path::Path) {
+    let marked = std::fs::File::create_new(home.join(platform::home::RUNNING));
+    if marked.is_err_and(|it| it.kind() == std::io::ErrorKind::AlreadyExists) {
+        tracing::warn!("the last run ended uncleanly: it was killed, crashed, or lost power");
+    }
 }
 
 /// Starts the actors, and waits until they are ready.
@@ -706,7 +724,8 @@ fn http_config(
         conversations: Some(config.home.join(platform::home::CONVERSATIONS)),
         node: Arc::new(access),
         ready: ready.clone(),
-        limits: HttpLimits::for_memory(memory_limit()),
+        limits: HttpLimits::for_memory(memory_limit())
+            .within_open_files(platform::files::raise_open_limit(HttpLimits::OPEN_FILES)),
     })
 }
 

@@ -212,3 +212,136 @@ fn background_key_yields_the_only_slot_and_finishes_its_answer() {
     );
     batch.read_scripted(7, 200);
 }
+
+fn flex() -> String {
+    let mut body: Value = serde_json::from_str(&chat(7, 4, false)).unwrap();
+    body["service_tier"] = "flex".into();
+    body.to_string()
+}
+
+/// A node without a model, in the network of a provider.
+fn entry_of(provider: &Node, surroundings: &[&str]) -> Node {
+    let home = Folder::new();
+    let serve = crate::serving(
+        &home,
+        &[&PUBLIC[..], &["--join", &ticket(provider)]].concat(),
+    );
+    let entry = Node::start(&home, &mut crate::within(surroundings, &serve));
+    entry.wait_for_model("scripted", true);
+    entry
+}
+
+fn wait_for_requests(entry: &Node, count: usize) {
+    let line = format!("vllm:num_requests_waiting {count}\n");
+    crate::until(&line, || {
+        get(&entry.console, "/metrics").text().contains(&line)
+    });
+}
+
+#[test]
+fn an_entry_with_few_open_files_answers_beside_a_batch_and_its_revocation() {
+    let provider = scripted(&Folder::new(), "0", &[]);
+    let entry = entry_of(&provider, &["prlimit", "--nofile=400"]);
+    let key = new_key(&entry, "batch", &["--kind", "background"]);
+    out(&provider, &["pause"]);
+    entry.wait_for_model("scripted", false);
+    let (headers, body) = ([("x-api-key", &*key)], chat(7, 4, false));
+    std::thread::scope(|scope| {
+        let ask = || request_with_all(&entry.public, ("POST", CHAT), &headers, &body).status;
+        let batch = Vec::from_iter((0..400).map(|_| scope.spawn(ask)));
+        wait_for_requests(&entry, 50);
+        assert_eq!(get(&entry.public, "/health").status, 200);
+        crate::until("the others are refused", || {
+            batch.iter().filter(|it| it.is_finished()).count() == 350
+        });
+        out(&entry, &["keys", "revoke", "batch"]);
+        let statuses = batch.into_iter().map(|it| it.join().unwrap());
+        assert_eq!(statuses.filter(|it| *it == 401).count(), 50);
+    });
+}
+
+#[test]
+fn a_background_request_waits_out_its_providers_restart_but_holds_up_no_stop() {
+    let mut provider = scripted(&Folder::new(), "0", &[]);
+    let mut entry = entry_of(&provider, &["env"]);
+    let address = provider.status()["networks"][0]["addrs"][0].take();
+    let wait = |provider: &Node| {
+        out(provider, &["pause"]);
+        entry.wait_for_model("scripted", false);
+        let reply = crate::ask(&entry.api, CHAT, &flex());
+        wait_for_requests(&entry, 1);
+        reply
+    };
+    let reply = wait(&provider);
+    out(&provider, &["stop"]);
+    assert!(provider.wait());
+    // Longer than a request looks for a provider.
+    std::thread::sleep(std::time::Duration::from_secs(12));
+    let provider = scripted(
+        &provider.home,
+        "0",
+        &["--listen", address.as_str().unwrap()],
+    );
+    out(&provider, &["resume"]);
+    assert_eq!(reply().status, 200);
+
+    let reply = wait(&provider);
+    out(&entry, &["config", "set", "drain", "10min"]);
+    entry.signal("TERM");
+    assert_eq!(reply().status, 503);
+    assert!(entry.wait());
+}
+
+#[test]
+fn log_metrics_usage_and_doctor_name_a_provider_that_is_killed() {
+    use super::household::{home, requests};
+    let entry = Node::serve(&home(Some("anna"), "entry"), &[]);
+    out(&entry, &["network", "set", "entry", "on"]);
+    let mut workers =
+        ["one", "two"].map(|it| scripted(&home(None, it), "50", &["--join", &ticket(&entry)]));
+    entry.wait_for_providers(2);
+    let mut answer = entry.stream(7, 100);
+    assert!(answer.read_deltas(10));
+    let is_first = answer.header("x-mesh-served-by") == Some(&*workers[0].id);
+    let (lost, other) = if is_first {
+        ("one", "two")
+    } else {
+        ("two", "one")
+    };
+    let worker = &mut workers[usize::from(!is_first)];
+    worker.kill();
+    answer.read_scripted(7, 100);
+    crate::until("the line is written", || {
+        entry.home.log().contains("request ended")
+    });
+    let log = entry.home.log();
+    for part in [
+        format!("{other}\" moved_from="),
+        format!("{lost}\" wait_ms="),
+        "first_token_ms=".to_owned(),
+    ] {
+        assert!(log.contains(&part), "{part}: {log}");
+    }
+    let metrics = get(&entry.console, "/metrics").text();
+    let moved = metrics
+        .lines()
+        .find(|it| it.starts_with("mesh_provider_moves_total{"));
+    assert!(
+        moved.unwrap().ends_with(&format!("{lost}\"}} 1")),
+        "{metrics}"
+    );
+    crate::until("both are credited", || {
+        let usage = crate::json_of(&entry, &["usage", "--by", "computer"]);
+        let rows = usage["usage"].as_array().unwrap().iter();
+        let tokens = Vec::from_iter(rows.filter_map(|it| it["answer_tokens"].as_u64()));
+        tokens.len() == 2 && !tokens.contains(&0) && tokens.iter().sum::<u64>() == 100
+    });
+    assert_eq!(requests(&entry, "model", "scripted"), 1);
+    crate::until("the doctor fails", || {
+        !run(&entry, &["doctor"]).status.success()
+    });
+    let again = scripted(&worker.home, "50", &[]);
+    assert!(
+        again.home.log().contains("ended uncleanly") && !entry.home.log().contains("uncleanly")
+    );
+}

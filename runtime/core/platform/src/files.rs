@@ -113,6 +113,30 @@ pub fn read_exact_at(file: &File, bytes: &mut [u8], from: u64) -> io::Result<()>
     }
 }
 
+/// Raises this process's limit of open files to `wanted`, as far as it may. Returns the limit.
+#[must_use]
+pub fn raise_open_limit(wanted: u64) -> u64 {
+    #[cfg(unix)]
+    {
+        use rustix::process::{Resource::Nofile, Rlimit, getrlimit, setrlimit};
+        let limit = getrlimit(Nofile);
+        // macOS refuses more than its `OPEN_MAX`, whatever maximum it reports.
+        let most = if cfg!(target_os = "macos") {
+            10_240
+        } else {
+            wanted
+        };
+        let raised = wanted.min(most).min(limit.maximum.unwrap_or(u64::MAX));
+        let (before, current) = (limit.current.unwrap_or(u64::MAX), Some(raised));
+        if raised <= before || setrlimit(Nofile, Rlimit { current, ..limit }).is_err() {
+            return before.min(wanted);
+        }
+        raised
+    }
+    #[cfg(windows)]
+    wanted
+}
+
 /// The free space in bytes on the volume containing `folder`.
 pub fn free_space(folder: &Path) -> io::Result<u64> {
     #[cfg(unix)]

@@ -86,6 +86,8 @@ entries! {
     RESTORED = "restored", Cache;
     /// Phones and the guest link allowed to connect. Restoring a backup would revive removed ones.
     VISITORS = "visitors.json", Cache;
+    /// Marks a node that has started, and has not stopped cleanly since.
+    RUNNING = "running", Cache;
     /// The flags of the running node.
     FLAGS = "flags.json", Cache;
     /// Marks a running node whose sandbox is off.

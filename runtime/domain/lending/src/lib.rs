@@ -251,7 +251,6 @@ impl Lending {
     /// The same for work that counts as so many requests. Copying an answer's cache counts as none.
     pub fn begin(&mut self, tab: &mut Tab, of: (ModelId, NodeId), requests: u64) {
         if tab.served.is_none() {
-            tab.served = Some(of);
             self.ledger.end_waiting(tab.day, &tab.account);
             let used = Used {
                 requests,
@@ -259,6 +258,8 @@ impl Lending {
             };
             self.ledger.add(&tab.account, of, used);
         }
+        // The answer may have moved.
+        tab.served = Some(of);
         if let Some(reserved) = self.reservations.get(&tab.account, tab.reservation) {
             reserved.has_begun = true;
         }

@@ -96,7 +96,8 @@ pub async fn read(
     check_uncompressed(request.headers())?;
     let unread = request.extensions().get::<Unread>().cloned();
     let arrival = request.extensions().get::<Arrival>();
-    let is_owner = arrival.is_some_and(|it| it.account == lending::Account::Owner);
+    let account = arrival.map_or(lending::Account::Guests, |it| it.account.clone());
+    let is_owner = account == lending::Account::Owner;
     let (mut body, budget) = (request.into_body(), &at.gate.budget);
     let check_size = |bytes| check_size(bytes, most, budget.body_max(is_owner));
     // A client that waits for leave to send its body need not send this one.
@@ -129,7 +130,7 @@ pub async fn read(
             );
             return Err(ApiError::new(413, "payload_too_large", &message));
         }
-        budget.grow(&mut claim, whole.len(), is_owner)?;
+        budget.grow(&mut claim, whole.len(), &account)?;
     }
     if let Some(Unread(unread)) = unread {
         unread.store(false, Ordering::Relaxed);

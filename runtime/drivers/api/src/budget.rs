@@ -1,11 +1,15 @@
 //! The memory for the bodies of requests, with all copies that are made of them.
 //!
 //! Text and files have a pool each, so that uploads never block chats. Keys and guests together get
-//! a part of each pool, and the rest stays free for the owner.
+//! a part of each pool, and the rest stays free for the owner. An account leaves as much text
+//! memory free as its other bodies hold, so that no batch keeps another account's chat out.
 
 use crate::config::HttpLimits;
 use crate::error::ApiError;
-use std::sync::Arc;
+use host::Locked;
+use lending::Account;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Bytes of memory for each byte of a body: the body, a string that is parsed from it, that string
@@ -21,6 +25,8 @@ pub(crate) struct Budget {
     text_max: usize,
     text: Pool,
     files: Pool,
+    /// Each account's KiB of text, while it holds any.
+    accounts: Mutex<BTreeMap<Account, Weak<Semaphore>>>,
 }
 
 /// Its permits are KiB of bodies.
@@ -36,6 +42,8 @@ struct Pool {
 pub(crate) struct Claim {
     text: Held,
     files: Held,
+    /// The same as `text`, from its account's count.
+    counted: Option<OwnedSemaphorePermit>,
 }
 
 #[derive(Debug, Default)]
@@ -64,6 +72,7 @@ impl Budget {
             text_max: limits.body_bytes,
             text: Pool::new(limits.text_memory),
             files: Pool::new(limits.file_memory),
+            accounts: Mutex::default(),
         }
     }
 
@@ -77,17 +86,47 @@ impl Budget {
         &self,
         claim: &mut Claim,
         bytes: usize,
-        is_owner: bool,
+        account: &Account,
     ) -> Result<(), ApiError> {
+        let is_owner = *account == Account::Owner;
         let text = bytes.min(self.text_max);
         let counted = text.saturating_sub(FREE_BYTES);
-        let grown = (self.text.grow(&mut claim.text, counted, is_owner))
+        let grown = (self.count(&mut claim.counted, counted / 1024, account))
+            .and_then(|()| self.text.grow(&mut claim.text, counted, is_owner))
             .and_then(|()| self.files.grow(&mut claim.files, bytes - text, is_owner));
         grown.ok_or_else(|| {
             ApiError::overloaded(
                 "This computer is handling too many large requests. Try again in a moment.",
             )
         })
+    }
+
+    /// Counts a body's text for its account, unless that has its share already.
+    fn count(
+        &self,
+        counted: &mut Option<OwnedSemaphorePermit>,
+        kib: usize,
+        account: &Account,
+    ) -> Option<()> {
+        if kib == 0 {
+            return Some(());
+        }
+        let mut accounts = self.accounts.locked();
+        accounts.retain(|_, it| it.strong_count() > 0);
+        let known = accounts.get(account).and_then(Weak::upgrade);
+        let its = known.unwrap_or_else(|| Arc::new(Semaphore::new(self.text.kib)));
+        accounts.insert(account.clone(), Arc::downgrade(&its));
+        drop(accounts);
+        let own = counted
+            .as_ref()
+            .map_or(0, OwnedSemaphorePermit::num_permits);
+        let others = self.text.kib - its.available_permits() - own;
+        let pool = match *account == Account::Owner {
+            true => &self.text.all,
+            false => &self.text.others,
+        };
+        (others <= pool.available_permits() + own).then_some(())?;
+        acquire(&its, counted, kib)
     }
 }
 
@@ -138,9 +177,14 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     fn fill(budget: &Budget, bytes: usize, is_owner: bool) -> Vec<MemoryReservation> {
+        let account = if is_owner {
+            Account::Owner
+        } else {
+            Account::Guests
+        };
         let next = || {
             let mut claim = Claim::default();
-            budget.grow(&mut claim, bytes, is_owner).ok()?;
+            budget.grow(&mut claim, bytes, &account).ok()?;
             Some(MemoryReservation::from(claim))
         };
         std::iter::from_fn(next).take(1_000).collect()
@@ -155,6 +199,16 @@ mod tests {
             let taken = (files.len() * 63 + texts.len() * 4) * MIB * COPIES;
             assert!(!texts.is_empty() && taken < memory / 2, "{taken}");
             assert_eq!(fill(&budget, FREE_BYTES, false).len(), 1_000);
+        }
+    }
+
+    #[test]
+    fn one_accounts_batch_leaves_room_for_anothers_chat() {
+        let budget = Budget::new(&HttpLimits::DEFAULT);
+        for is_owner in [false, true] {
+            let batch = fill(&budget, 200 << 10, is_owner);
+            let (mut claim, key) = (Claim::default(), Account::Key(messages::Name::new("chat")));
+            assert!(batch.len() > 250 && budget.grow(&mut claim, 4 * MIB, &key).is_ok());
         }
     }
 

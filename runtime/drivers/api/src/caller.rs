@@ -225,7 +225,9 @@ pub(crate) async fn while_admitted(at: &Listener, request: Request, next: Next) 
 
 fn refusal(side: Side) -> ApiError {
     match side {
-        Side::Api | Side::Guests => ApiError::new(401, "invalid_api_key", REVOKED),
+        Side::Api | Side::Guests => {
+            ApiError::new(401, "invalid_api_key", REVOKED).because(crate::error::REVOKED)
+        }
         Side::Console | Side::Phone => guard::not_logged_in(side),
     }
 }

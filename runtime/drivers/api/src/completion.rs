@@ -155,6 +155,15 @@ async fn attempt(
             ask.fit(model)?;
         }
     }
+    if arrival.account != lending::Account::Owner && ask.keep_alive.is_some() {
+        if ask.keep_alive == Some(0) && ask.max_tokens == Some(0) {
+            let why = "The model stays in memory. Only this computer's own user can unload it.";
+            let own = Answer::new(*ask, 0, String::new(), arrival.at.wall);
+            return Ok(reply(200, own.unloaded(Some(why))));
+        }
+        ask.keep_alive = None;
+        ask.ignored.add("keep_alive");
+    }
     let (first, keep_alive) = (arrival.id, ask.keep_alive);
     if keep_alive == Some(0) && ask.max_tokens == Some(0) {
         return unload(gate, arrival, ask).await;

@@ -79,9 +79,10 @@ pub struct HttpLimits {
     /// Silence on an open event stream after which an empty event is sent: half the shortest
     /// time-out that clients are set to while they read.
     pub keep_alive: Duration,
-    /// Connections per listener: half the descriptors of a usual process, for each of two
-    /// listeners a quarter.
+    /// Connections per listener.
     pub connections: usize,
+    /// Connections of all listeners but the management's, which has an eighth as many beside them.
+    pub client_connections: usize,
     /// Completions in progress: the gateway's mailbox has room for two messages of each.
     pub requests: usize,
 }
@@ -101,8 +102,26 @@ impl HttpLimits {
         stall_time: Duration::from_secs(30),
         keep_alive: Duration::from_secs(5),
         connections: 2_048,
+        client_connections: 8_192,
         requests: 4_096,
     };
+
+    /// The open files with which the default limits hold.
+    pub const OPEN_FILES: u64 = 16_384;
+
+    /// The same limits for a process that may open so many files. Half of them stay free for
+    /// management, the disk and engines.
+    #[must_use]
+    pub fn within_open_files(self, most: u64) -> Self {
+        let half = usize::try_from(most / 2).unwrap_or(usize::MAX);
+        let client_connections = self.client_connections.min(half);
+        Self {
+            client_connections,
+            // Background requests then take half of the connections at most.
+            requests: self.requests.min(2 * client_connections),
+            ..self
+        }
+    }
 
     /// The limits for a computer with so many bytes of memory. Bodies take less than half of it.
     #[must_use]

@@ -33,6 +33,9 @@ pub(crate) fn failure_of(denial: Denial) -> Failure {
     }
 }
 
+/// The reason of a request that was admitted before its key was revoked.
+pub(crate) const REVOKED: &str = "revoked";
+
 /// An error, which is written in the client's protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError {
@@ -234,7 +237,9 @@ impl ApiError {
                 Self::overloaded("This computer is paused for guests. Try again later.")
                     .again_in(PAUSED_MS)
             }
-            Failure::KeyRevoked => Self::new(401, "invalid_api_key", "This API key was revoked."),
+            Failure::KeyRevoked => {
+                Self::new(401, "invalid_api_key", "This API key was revoked.").because(REVOKED)
+            }
             Failure::Reserved => Self::reserved(),
             Failure::Stopping => Self::overloaded("mesh-node is stopping. Try again later."),
             Failure::Internal => {

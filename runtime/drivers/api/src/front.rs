@@ -238,6 +238,14 @@ impl Front {
         *self.0.listeners.locked() = None;
     }
 
+    /// Ends the background requests that are not advancing, so that a stop need not wait for them.
+    pub fn end_waiting_background(&self) {
+        let gate = self.0.gate.borrow().upgrade();
+        if let Some(gate) = gate {
+            gate.end_waiting_background();
+        }
+    }
+
     /// An id that no request of this boot had.
     pub fn mint(&self) -> RequestId {
         let n = self.0.requests.fetch_add(1, Ordering::Relaxed) + 1;

@@ -23,7 +23,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tower::Layer;
@@ -175,18 +175,29 @@ pub(crate) async fn run(
     listener: TcpListener,
     mut stopping: watch::Receiver<bool>,
 ) {
-    let most = gate.front.config().limits.connections;
+    let limits = gate.front.config().limits;
+    let (most, all) = match side {
+        Some(Side::Console) => (limits.client_connections / 8, None),
+        Some(_) | None => (limits.client_connections, Some(&gate.connections)),
+    };
+    let places = all.map_or_else(|| Arc::new(Semaphore::new(most)), Arc::clone);
+    let accept = async || {
+        (
+            Arc::clone(&places).acquire_owned().await,
+            listener.accept().await,
+        )
+    };
     let service = match side {
         Some(side) => api::service(Arc::clone(&gate), side, false),
         None => crate::public::service(Arc::clone(&gate)),
     };
     let mut open = JoinSet::new();
     loop {
-        let accepted = tokio::select! {
+        let (place, accepted) = tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => break,
             Some(_) = open.join_next() => continue,
-            accepted = listener.accept(), if open.len() < most => accepted,
+            accepted = accept(), if open.len() < limits.connections => accepted,
         };
         match accepted {
             Ok((_, SocketAddr::V4(client)))
@@ -196,8 +207,10 @@ pub(crate) async fn run(
                 tracing::debug!(%client, "refused a connection from outside the local network");
             }
             Ok((stream, _)) => {
-                let served =
-                    connection(Arc::clone(&gate), service.clone(), stream, stopping.clone());
+                // Idle connections must not take the last places.
+                let kept = (places.available_permits() > most / 4, place.ok());
+                let (service, stopping) = (service.clone(), stopping.clone());
+                let served = connection(Arc::clone(&gate), service, (stream, kept), stopping);
                 // Unboxed, the supervising future would reserve its two kilobytes twice.
                 open.spawn(gate.port.supervise(Box::pin(served)));
             }
@@ -219,7 +232,7 @@ pub(crate) async fn run(
 async fn connection(
     gate: Arc<Gate>,
     service: Router,
-    stream: TcpStream,
+    (stream, (is_kept_alive, _place)): (TcpStream, (bool, Option<OwnedSemaphorePermit>)),
     mut stopping: watch::Receiver<bool>,
 ) {
     // Small events must not wait for each other. A socket without this option is only slower.
@@ -230,6 +243,7 @@ async fn connection(
     let service = Extension(crate::guard::IsLocal::of(&stream)).layer(service);
     let serving = http1::Builder::new()
         .timer(TokioTimer::new())
+        .keep_alive(is_kept_alive)
         .header_read_timeout(limits.head_time)
         .max_buf_size(limits.head_bytes)
         .serve_connection(TokioIo::new(socket), TowerToHyperService::new(service));

@@ -52,6 +52,8 @@ pub struct Gate {
     pub(crate) budget: Budget,
     /// The requests that the lender has admitted.
     pub tabs: Arc<Tabs>,
+    /// The places for the connections of clients.
+    pub(crate) connections: Arc<Semaphore>,
     /// The documents that may be read at once.
     pub documents: Arc<Semaphore>,
     /// The threads that may check JSON schemas.
@@ -78,6 +80,8 @@ struct Open {
     started: Mono,
     accepted: Option<Mono>,
     first_text: Option<Mono>,
+    /// When it last got a provider or text, if it is a background request.
+    advanced: Option<Mono>,
     /// The helpers that its client was told of.
     helpers: Vec<NodeId>,
     _awake: Awake,
@@ -114,6 +118,7 @@ impl Gate {
         Self {
             budget: Budget::new(&front.config().limits),
             tabs: Tabs::new(port.clone()),
+            connections: Arc::new(Semaphore::new(front.config().limits.client_connections)),
             documents: Arc::new(Semaphore::new(DOCUMENTS_MAX)),
             schema_threads: Arc::new(Semaphore::new(schema_check::THREADS_MAX)),
             front,
@@ -135,7 +140,12 @@ impl Gate {
     ) -> Result<Call, ApiError> {
         let (id, account, line) = (seed.request, &arrival.account, LogLine::new(arrival, &seed));
         let refused = |error: ApiError| {
-            line.write(self.port.now().mono, None, Used::default(), error.code);
+            line.write(
+                self.port.now().mono,
+                [None; 2],
+                Used::default(),
+                Err(&error),
+            );
             error
         };
         let context = self.front.models().find(&seed.model).map(|it| it.context);
@@ -164,6 +174,7 @@ impl Gate {
                 started: self.port.now().mono,
                 accepted: None,
                 first_text: None,
+                advanced: seed.options.scope.is_background.then_some(Mono(0)),
                 helpers: Vec::new(),
                 _awake: stay_awake(),
                 queue: Arc::clone(&queue),
@@ -197,7 +208,7 @@ impl Gate {
             Command::Ignored { request, names } => {
                 self.push(request, Event::Ignored(names.to_string()));
             }
-            Command::Moved { request, served_by } => self.push(request, Event::Moved(served_by)),
+            Command::Moved { request, served_by } => self.moved(request, served_by),
             Command::Delta {
                 request,
                 offset,
@@ -326,9 +337,43 @@ impl Gate {
         open.accepted = Some(self.port.now().mono);
         let is_here = served_by == self.front.config().me;
         (self.front.metrics()).accepted(&mut open.measured, &model.name, is_here);
+        self.note_provider(open, served_by);
         let queue = Arc::clone(&open.queue);
         drop(calls);
         queue.push(Event::Started { served_by, model });
+    }
+
+    fn note_provider(&self, open: &mut Open, provider: NodeId) {
+        let (now, name) = (
+            self.port.now().mono,
+            self.port.directory().names().node(provider),
+        );
+        open.advanced = open.advanced.and(Some(now));
+        (self.front.metrics()).taken_by(&mut open.measured, &name, now);
+        open.line.add_computer(name);
+    }
+
+    /// The earlier provider is credited with what it has sent.
+    fn moved(&self, id: RequestId, served_by: NodeId) {
+        if let Some(open) = self.calls.locked().get_mut(&id) {
+            self.note_provider(open, served_by);
+            open.tab
+                .move_to(served_by, open.prompt_tokens.into(), open.pieces);
+            open.queue.push(Event::Moved(served_by));
+        }
+    }
+
+    pub(crate) fn end_waiting_background(&self) {
+        let (now, calls) = (self.port.now().mono, self.calls.locked());
+        let waits = |it: &Open| {
+            it.advanced
+                .is_some_and(|at| it.accepted.is_none() || now.since(at) >= SUSPENDED_AFTER)
+        };
+        let waiting = Vec::from_iter(calls.iter().filter(|it| waits(it.1)).map(|it| *it.0));
+        drop(calls);
+        for id in waiting {
+            self.break_off(id, Failure::Stopping);
+        }
     }
 
     fn seen(&self, id: RequestId, nodes: Vec<NodeId>, are_helpers: bool) {
@@ -350,6 +395,9 @@ impl Gate {
         let mut calls = self.calls.locked();
         let open = calls.get_mut(&id)?;
         open.pieces += 1;
+        if let Some(at) = &mut open.advanced {
+            *at = self.port.now().mono;
+        }
         Some(Arc::clone(&open.queue))
     }
 
@@ -427,15 +475,27 @@ impl Gate {
             answer_tokens: answer,
         };
         request.tab.finish(used);
-        let outcome = match last {
-            Some(Event::Failed(why)) => ApiError::of(why, "", "").code,
-            Some(_) => "finished",
-            None => "cancelled",
+        let error = if let Some(Event::Failed(why)) = last {
+            Some(ApiError::of(why, "", ""))
+        } else {
+            None
         };
+        if let Some(Event::Finished(ending)) = last {
+            request.line.cached = ending.usage.cached;
+        }
+        let reason = error.as_ref().map(|it| it.reason.unwrap_or(it.code));
+        (self.front.metrics()).left(&request.measured, reason, answer, now.mono);
         if !request.tab.is_passage {
-            request
-                .line
-                .write(now.mono, request.accepted, used, outcome);
+            let ending = if last.is_some() {
+                "finished"
+            } else {
+                "cancelled"
+            };
+            let (times, outcome) = (
+                [request.accepted, request.first_text],
+                error.as_ref().map_or(Ok(ending), Err),
+            );
+            request.line.write(now.mono, times, used, outcome);
         }
     }
 
@@ -512,6 +572,8 @@ pub(crate) const HIGH_BYTES: usize = 16 << 10;
 /// Above this the request did not react to `Full` and is given up. The limit covers the text that
 /// may be on its way at that time: the request's mailbox and one frame of its stream.
 pub(crate) const HARD_BYTES: usize = 8 << 20;
+/// A background request without text for this long counts as suspended when the node stops.
+const SUSPENDED_AFTER: messages::Micros = messages::Micros::from_secs(3);
 /// Of text in a token, in most languages.
 const BYTES_PER_TOKEN: u64 = 4;
 /// Bytes that an event counts besides its text.

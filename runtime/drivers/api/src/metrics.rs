@@ -1,6 +1,8 @@
 //! Metrics in the text format that Prometheus reads. Requests have the names that dashboards for
 //! vLLM and llama-server know; what only a mesh has begins with `mesh_`.
 
+mod providers;
+
 use crate::health::path_name;
 use crate::in_progress::Event;
 use crate::render::Ending;
@@ -15,6 +17,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+use providers::Providers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
@@ -43,6 +46,9 @@ pub(crate) struct Metrics {
     first_text: Histograms,
     whole: Histograms,
     names: Mutex<BTreeSet<String>>,
+    providers: Providers,
+    /// The labels of the models that have had copies. Each keeps its series when the last is lost.
+    copied: Mutex<BTreeSet<Labels>>,
 }
 
 #[derive(Debug)]
@@ -51,6 +57,9 @@ pub(crate) struct Measured {
     is_answer: bool,
     /// The model that serves it, once there is one.
     model: Option<String>,
+    /// The computer that has it now, and since when.
+    provider: Option<(Labels, Mono)>,
+    has_moved: bool,
 }
 
 impl Measured {
@@ -60,6 +69,8 @@ impl Measured {
             arrived,
             is_answer,
             model: None,
+            provider: None,
+            has_moved: false,
         }
     }
 
@@ -93,6 +104,34 @@ impl Metrics {
         self.first_text
             .get_or_create(&request.labels())
             .observe(took);
+        if let Some((computer, _)) = &request.provider {
+            self.providers
+                .first_text
+                .get_or_create(computer)
+                .observe(took);
+        }
+    }
+
+    pub(crate) fn taken_by(&self, request: &mut Measured, computer: &str, now: Mono) {
+        let computer = self.providers.labels(computer);
+        self.providers.requests.get_or_create(&computer).inc();
+        if let Some((earlier, _)) = request.provider.replace((computer, now)) {
+            self.providers.moves.get_or_create(&earlier).inc();
+            request.has_moved = true;
+        }
+    }
+
+    /// A request has left its last provider, with so many tokens or for the reason of an error.
+    pub(crate) fn left(&self, request: &Measured, error: Option<&str>, tokens: u64, now: Mono) {
+        let (computer, since) = request.provider.clone().unzip();
+        let mut labels = computer.unwrap_or_else(|| self.providers.labels(""));
+        if let Some(reason) = error {
+            labels.push(("reason", reason.to_owned()));
+            self.providers.errors.get_or_create(&labels).inc();
+        } else if let Some(since) = since.filter(|_| tokens > 0 && !request.has_moved) {
+            let each = seconds(Micros(now.since(since).0 / tokens));
+            self.providers.pace.get_or_create(&labels).observe(each);
+        }
     }
 
     /// A request is over. `last` is its last event; nothing where its client went away.
@@ -153,7 +192,8 @@ impl Metrics {
         show_requests(&mut registry, requests, &self.names.locked());
         show_actors(&mut registry, snapshot, work);
         show_peers(&mut registry, snapshot);
-        show_copies(&mut registry, snapshot);
+        self.providers.register(&mut registry, snapshot);
+        show_copies(&mut registry, snapshot, &mut self.copied.locked());
         show_devices(&mut registry, snapshot);
         let mut text = String::new();
         // A string takes all that is written to it.
@@ -219,6 +259,8 @@ impl Default for Metrics {
             first_text: Family::new_with_constructor(histogram),
             whole: Family::new_with_constructor(histogram),
             names: Mutex::default(),
+            providers: Providers::new(histogram),
+            copied: Mutex::default(),
         }
     }
 }
@@ -300,11 +342,15 @@ fn show_peers(registry: &mut Registry, snapshot: &Snapshot) {
     registry.register("mesh_peer_info", "The name of each connected peer", named);
 }
 
-fn show_copies(registry: &mut Registry, snapshot: &Snapshot) {
+fn show_copies(registry: &mut Registry, snapshot: &Snapshot, known: &mut BTreeSet<Labels>) {
     let (copies, wanted, unmet) = (Gauges::default(), Gauges::default(), Gauges::default());
     let labels =
         |name: &str, id: messages::ModelId| [of_model(name), vec![("digest", id.short())]].concat();
+    for labels in &*known {
+        copies.get_or_create(labels).set(0);
+    }
     for it in snapshot.copies() {
+        known.extend((known.len() < NAMES_MAX).then(|| labels(&it.name, it.model)));
         let count = whole(it.nodes.len() as u64);
         copies.get_or_create(&labels(&it.name, it.model)).set(count);
     }

@@ -115,7 +115,8 @@ fn side_of(gate: &Gate, request: &Request) -> Side {
 pub(crate) fn refusal(gate: &Gate, key: Option<Digest>, error: ApiError) -> ApiError {
     let table = gate.front.last_table();
     let is_named = (table.keys.iter().flatten()).any(|(_, it)| Some(it.digest) == key);
-    if error.code == "login_required" && (key.is_none() || is_named) {
+    let was_admitted = error.reason == Some(crate::error::REVOKED);
+    if was_admitted || error.code == "login_required" && (key.is_none() || is_named) {
         // The page then opens the chat, which has a login form.
         error.because("public")
     } else if key.is_some() && !is_named && error.status == 401 || error.code == "used_link" {

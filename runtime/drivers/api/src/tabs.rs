@@ -40,6 +40,8 @@ pub(crate) struct Tab {
     /// Whether the lender has a tab for it.
     is_open: bool,
     pub(crate) is_passage: bool,
+    /// What was credited to earlier providers.
+    credited: Used,
 }
 
 impl Tabs {
@@ -62,6 +64,7 @@ impl Tabs {
             account: account.clone(),
             served: None,
             is_passage: false,
+            credited: Used::default(),
             is_open: *account != Account::Owner,
         };
         if !tab.is_open {
@@ -155,9 +158,35 @@ impl Tab {
         }
     }
 
+    /// Another provider goes on, after so many tokens of the prompt and of the answer.
+    pub(crate) fn move_to(&mut self, provider: NodeId, prompt_tokens: u64, answer_tokens: u64) {
+        let so_far = Used {
+            requests: 0,
+            prompt_tokens,
+            answer_tokens,
+        };
+        if answer_tokens > 0 {
+            self.report(self.uncredited(so_far), false);
+            self.credited = so_far;
+        }
+        self.served = self.served.map(|(model, _)| (model, provider));
+    }
+
+    const fn uncredited(&self, all: Used) -> Used {
+        Used {
+            prompt_tokens: all
+                .prompt_tokens
+                .saturating_sub(self.credited.prompt_tokens),
+            answer_tokens: all
+                .answer_tokens
+                .saturating_sub(self.credited.answer_tokens),
+            ..all
+        }
+    }
+
     /// Ends the request. One that no provider took has cost nothing.
     pub(crate) fn finish(&mut self, used: Used) {
-        self.report(used, true);
+        self.report(self.uncredited(used), true);
         let has_reported = self.served.take().is_some();
         if std::mem::take(&mut self.is_open) {
             self.tabs.verdicts.locked().remove(&self.id);
