@@ -22,6 +22,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 GUIDE = (Path(__file__).resolve().parents[2] / "docs/guides/servers.md").read_text()
+ALERT_TESTS = Path(__file__).with_name("alerts.test.yml").read_text()
 HOSTS = ["entry1", "entry2", "worker1", "worker2", "worker3", "worker4"]
 SITE = "ai.lab.internal"
 WORK = Path("/run/work")
@@ -108,7 +109,10 @@ def make_hosts(program: str) -> dict[str, Host]:
 
 def start_daemons(host: Host) -> None:
     Path("Caddyfile").write_text("{\nskip_install_trust\n}\n" + blocks("caddyfile")[0])
-    Path("prometheus.yml").write_text(blocks("yaml")[0])
+    Path("prometheus.yml").write_text(blocks("yaml")[0] + "rule_files: [alerts.yml]\n")
+    Path("alerts.yml").write_text(blocks("yaml")[1])
+    Path("alerts.test.yml").write_text(ALERT_TESTS)
+    shell("promtool test rules alerts.test.yml")
     shell(f"ip netns exec {host.name} sysctl -q net.ipv4.ip_unprivileged_port_start=0")
     for daemon in ("caddy run", "prometheus --config.file=prometheus.yml --storage.tsdb.path=db"):
         subprocess.Popen(host.command(f"exec {daemon}"), stderr=subprocess.DEVNULL)
