@@ -31,7 +31,7 @@ pub(crate) mod tests;
 
 pub(crate) use agreement::parts_of;
 pub(crate) use audience::marked;
-pub(crate) use supervision::DISK_IS_LATE;
+pub(crate) use supervision::{DISK_IS_LATE, TELLS_ARE_LOST};
 pub(crate) use unbroken::Unbroken;
 
 use crate::MeshBuilder;

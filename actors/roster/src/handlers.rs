@@ -294,8 +294,8 @@ impl Roster {
         // Always include owners: every node must know whose limits apply and which owners have
         // left.
         members.extend(self.naming.owners().iter().filter(|it| **it != peer));
-        // And holders of replacements: a peer that missed one has dropped its holder, and must still
-        // be able to remove it.
+        // And holders of replacements: a peer that missed one has dropped its holder, and must
+        // still be able to remove it.
         let is_replaced = |of: &Credential| of.replacement().holder.is_some();
         members.extend(self.members.with_credential(is_replaced));
         members.sort_unstable();

@@ -9,7 +9,7 @@ use kernel::Outbox;
 use messages::router::{Background, NoRoute, Query, Via, WhyNot};
 use messages::{Address, Digest, Micros, Mono, RequestId};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// This node's background requests. The gateway limits their number.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -19,8 +19,8 @@ pub(crate) struct BackgroundQueue {
     placed: BTreeMap<RequestId, (Via, Digest)>,
     /// Providers that have refused a job, and when they may be tried again.
     backoff: BTreeMap<Via, Mono>,
-    /// The requests whose model has had a provider. They wait for one to return.
-    known: BTreeSet<RequestId>,
+    /// When each request last saw a provider of its model. It waits for one to return.
+    seen_at: BTreeMap<RequestId, Mono>,
 }
 
 impl BackgroundQueue {
@@ -39,7 +39,7 @@ impl BackgroundQueue {
     }
 
     pub(crate) fn forget(&mut self, request: RequestId) {
-        self.known.remove(&request);
+        self.seen_at.remove(&request);
         self.remove(request);
     }
 
@@ -140,13 +140,13 @@ impl Router {
         let mut others = Vec::new();
         let verdict = choose(&mut self.table, &mut self.entropy, now, query, &mut others);
         let is_paused = others.iter().any(|it| it.why == WhyNot::NotShared);
-        let known = &mut self.table.background.known;
+        let seen_at = &mut self.table.background.seen_at;
         if is_paused || matches!(verdict, Ok(_) | Err(NoRoute::Busy { .. })) {
-            known.insert(query.request);
+            seen_at.insert(query.request, now);
         }
         let is_absent = |why| matches!(why, WhyNot::Silent | WhyNot::Unanswered);
-        let may_return =
-            known.contains(&query.request) && others.iter().all(|it| is_absent(it.why));
+        let is_recent = (seen_at.get(&query.request)).is_some_and(|at| now.since(*at) < RESTART);
+        let may_return = is_recent && others.iter().all(|it| is_absent(it.why));
         match (&verdict, query.background) {
             (Err(NoRoute::UnknownModel | NoRoute::NoneLeft), _) if may_return => return false,
             (Ok(choice), Some(it)) => {
@@ -163,5 +163,7 @@ impl Router {
 
 /// Long enough for the provider's load report to arrive.
 const BACKOFF: Micros = Micros::from_secs(1);
+/// How long a request waits for a provider that has gone. Enough for an update or a reboot.
+const RESTART: Micros = Micros::from_secs(90);
 /// A dispatch scans the whole queue, so one for each repeated query would take quadratic time.
 const DISPATCH_EVERY: Micros = Micros::from_millis(50);

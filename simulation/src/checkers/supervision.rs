@@ -27,6 +27,8 @@ const COUNT_US: Time = 1_000_000;
 
 /// The error of an application actor whose load times out in the queue of a slow disk.
 pub(crate) const DISK_IS_LATE: &str = "the disk has not answered for 30 s";
+/// The error of a child that stops while it cannot know whether its last tells arrived.
+pub(crate) const TELLS_ARE_LOST: &str = "its last messages were not delivered";
 
 #[derive(Default)]
 pub(super) struct Supervision {
@@ -50,6 +52,8 @@ struct Child {
     not_before: Mono,
     /// The child must not be restarted.
     stopped: bool,
+    /// This incarnation has seen the exchange end, which loses the tells that it held.
+    has_lost_exchange: bool,
 }
 
 impl Checker for Supervision {
@@ -68,6 +72,11 @@ impl Checker for Supervision {
         {
             // A write rejected by a full store mailbox fails the actor, like any failed write.
             self.planned.insert((at.node, *who));
+        } else if let Seen::Step(who, _, TraceEvent::Signal(Signal::Down { who: lost, .. })) = seen
+            && *lost == Address::Exchange
+            && let Some(child) = self.children.get_mut(&(at.node, *who))
+        {
+            child.has_lost_exchange = true;
         } else if let Seen::Planned(who) = seen {
             self.planned.insert((at.node, *who));
         } else if let Seen::SlowDisk(is_slow) = seen {
@@ -121,6 +130,7 @@ impl Supervision {
         }
         child.incarnation = incarnation;
         child.alive = true;
+        child.has_lost_exchange = false;
         self.due.remove(at.node, who);
     }
 
@@ -130,7 +140,9 @@ impl Supervision {
             .slow_disks
             .get(&at.node)
             .is_some_and(|it| at.time < *it);
-        let planned = self.planned.remove(&(at.node, who)) || is_late && is_slow;
+        let is_cut_off = matches!(exit, Exit::Failed(why) if why == TELLS_ARE_LOST)
+            && (self.children.get(&(at.node, who))).is_some_and(|it| it.has_lost_exchange);
+        let planned = self.planned.remove(&(at.node, who)) || is_late && is_slow || is_cut_off;
         if exit.is_abnormal() && !planned {
             found.report(at.node, format!("{who} {exit}, which nobody had planned"));
         }

@@ -221,6 +221,7 @@ impl Run<'_> {
             "its state cannot be written to the disk",
             "the store takes no commands",
             crate::checkers::DISK_IS_LATE,
+            crate::checkers::TELLS_ARE_LOST,
         ];
         let unasked = crashes.filter(|crash| !injected.iter().any(|it| crash.ends_with(it)));
         broken.extend(unasked.map(|crash| format!("an actor crashed: {crash}")));

@@ -165,7 +165,7 @@ fn places_of(columns: &[Column], width: u16) -> Vec<usize> {
 fn table_of(rows: &[Row], columns: &[Column], width: u16, style: Styles) -> Table<'static> {
     let places = places_of(columns, width);
     let mut columns: Vec<Column> = places.iter().map(|at| columns[*at]).collect();
-    // Columns grow to their longest text, with half of the room that the one without a width would get.
+    // Columns grow to their longest text, within half of the flexible column's room.
     let least: u16 = columns.iter().map(|column| column.width + 1).sum();
     let mut spare = width.saturating_sub(least + 2 * REST_MIN) / 2;
     for (at, column) in places.iter().zip(&mut columns).filter(|it| it.1.width > 0) {

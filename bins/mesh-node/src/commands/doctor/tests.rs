@@ -26,6 +26,7 @@ fn device(ready: bool, why_not: &str) -> (FactKey, Fact) {
     let fact = DeviceFact {
         ready,
         why_not: Some(Label::truncated(why_not)),
+        is_loading: why_not == "loading",
         ..DeviceFact::default()
     };
     (FactKey::Device(DeviceId(1)), Fact::Device(fact))
