@@ -52,6 +52,7 @@ impl Inviters {
 
 impl TicketKey {
     const GUESTS: &[u8] = b"guests of";
+    pub(crate) const REPLACEMENTS: &[u8] = b"in place of";
 
     /// A key that stands for all who came through this ticket. Their own tickets need not depend on
     /// it, and the remover may not know them.
@@ -61,14 +62,20 @@ impl TicketKey {
     }
 
     fn of_start(start: [u8; 4]) -> Self {
-        let mut bytes = Self::GUESTS.iter().chain(&start).copied();
+        Self::padded(Self::GUESTS, &start)
+    }
+
+    pub(crate) fn padded(kind: &[u8], of: &[u8]) -> Self {
+        let mut bytes = kind.iter().chain(of).copied();
         Self(std::array::from_fn(|_| bytes.next().unwrap_or_default()))
     }
 
-    /// Whether it stands for a person or for guests, and is no ticket's key.
+    /// Whether it stands for a person, guests or replacements, and is no ticket's key.
     #[must_use]
     pub fn is_of_a_group(&self) -> bool {
-        self.is_of_a_person() || self.0.starts_with(Self::GUESTS)
+        self.is_of_a_person()
+            || self.0.starts_with(Self::GUESTS)
+            || self.0.starts_with(Self::REPLACEMENTS)
     }
 }
 

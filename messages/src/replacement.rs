@@ -21,6 +21,13 @@ impl Predecessor {
         Self::digest("mesh-node predecessor v1", &[&node.0, &ticket.0])
     }
 
+    /// A key that stands for every replacement of this membership. Somebody who has not heard of a
+    /// computer's removal may still issue one.
+    #[must_use]
+    pub fn key(self) -> TicketKey {
+        TicketKey::padded(TicketKey::REPLACEMENTS, &self.0)
+    }
+
     /// How an owner repeats a controller's claim, which then still counts only for that
     /// controller's guests.
     fn claimed_by(self, host: &Host) -> Self {

@@ -897,6 +897,31 @@ fn a_guest_who_is_away_with_a_code_goes_when_another_owner_removes_his_host() {
 }
 
 #[test]
+fn an_owner_who_missed_a_removal_does_not_undo_it() {
+    let mut anna = anna();
+    let bens = link(&anna, "ben");
+    let (mut mac, mut pc) = (joined("mac", &bens), joined("pc", &bens));
+    let mut kim = joined("desk", &link(&anna, "kim"));
+    out(&anna, &["co-owner", "kim/desk", "--yes"]);
+    wait_for_role(&kim, "ben/mac", "controller");
+    wait_for_role(&kim, "ben/pc", "controller");
+    let (start_mac, start_kim) = (power_cut(&mut mac), power_cut(&mut kim));
+    let start_pc = power_cut(&mut pc);
+    let pcs = json_of(&anna, &["remove", "ben/mac"])["codes"][0]["code"].take();
+    let start_anna = power_cut(&mut anna);
+    let kim = start_kim();
+    let macs = json_of(&kim, &["remove", "ben/pc"])["codes"][0]["code"].take();
+    let anna = start_anna();
+    until("both know of both removals", || {
+        [&anna, &kim]
+            .iter()
+            .all(|it| !out(it, &["members"]).contains("ben/"))
+    });
+    cannot_return(&kim, &start_mac(), macs.as_str().unwrap());
+    cannot_return(&anna, &start_pc(), pcs.as_str().unwrap());
+}
+
+#[test]
 fn a_guest_stays_his_hosts_when_he_takes_a_new_link_after_a_replacement() {
     let anna = anna();
     let bens = link(&anna, "ben");

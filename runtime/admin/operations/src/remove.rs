@@ -168,7 +168,10 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
             .filter(may_invite)
             .map(|it| it.of_guests()),
     );
-    tickets.extend(key_of_person(&network, &whom)?);
+    match key_of_person(&network, &whom)? {
+        Some(key) => tickets.push(key),
+        None => tickets.extend(plan.replacements(&network.me)),
+    }
     let report = change_members(node, network.id, &renewals, &tickets)?;
     let name = |member: &&MemberFact| network.names.node(member.node);
     let removed = plan.removed.iter().chain(&going).map(name);

@@ -75,14 +75,18 @@ impl Revocations {
             return false;
         }
         let hosts = Vec::from_iter(credential.inviters().keys());
-        let is_ended = |(at, host): (usize, &TicketKey)| {
-            let mut above = hosts[at + 1..].iter();
-            self.contains(host) || above.any(|by| self.guests.contains(&[*by, *host]))
+        let is_ended = |key: TicketKey, above: &[TicketKey]| {
+            self.contains(&key) || above.iter().any(|by| self.guests.contains(&[*by, key]))
         };
-        self.ends_person(credential) || hosts.iter().enumerate().any(is_ended)
+        let grants = [credential.joined(), credential.by_owner()].into_iter();
+        let mut replaced =
+            (grants.flatten()).flat_map(|it| it.grant.grant.replacement().predecessors.into_vec());
+        self.ends_person(credential)
+            || (0..hosts.len()).any(|at| is_ended(hosts[at], &hosts[at + 1..]))
+            || replaced.any(|it| is_ended(it.key(), &hosts))
     }
 
-    /// Whether a revoked key stands for a person or for guests.
+    /// Whether a revoked key stands for a person, guests or replacements.
     #[must_use]
     pub fn is_of_a_group(&self, key: &TicketKey) -> bool {
         key.is_of_a_group() || self.records.get(key).and_then(guests_of).is_some()

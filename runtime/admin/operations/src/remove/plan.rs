@@ -141,6 +141,22 @@ impl<'a> RemovalPlan<'a> {
         came_through(&member.inviters, &self.hosts, None)
     }
 
+    /// The keys that void a replacement for the removed, from an owner who has missed this removal.
+    pub(super) fn replacements(&self, me: &MemberFact) -> Vec<TicketKey> {
+        let mut all = Vec::new();
+        for it in &self.removed {
+            all.extend(&it.predecessors);
+            // A controller has room for few revocations.
+            match me.rank.is_owner() {
+                true => all.extend(it.basis.as_predecessor(it.node)),
+                false => {
+                    all.extend((it.basis.invitation()).map(|key| Predecessor::new(it.node, key)))
+                }
+            }
+        }
+        all.into_iter().map(Predecessor::key).collect()
+    }
+
     /// Adds the earlier tickets of the removed and of the guests who go. Others who depend on those
     /// have done nothing but share a link, so they stay.
     pub(super) fn end_earlier_links(
