@@ -1,6 +1,7 @@
 //! Simulates updates with the real updater, a release server, and a program that drains and
-//! restarts its node. It reports any request or restart that the user has not allowed, and any two
-//! computers that share a model and are down for automatic updates together.
+//! restarts its node. It reports any request or restart that the user has not allowed, any restart
+//! with an outdated download, and any two computers that share a model and are down for automatic
+//! updates together.
 
 #[cfg(test)]
 mod tests;
@@ -43,8 +44,10 @@ pub(crate) enum UpdateAction {
     Publish,
     /// Publishes a version that fails its trial.
     PublishBroken,
-    /// Until the next release, the server does not answer and no restart begins.
+    /// Takes the latest version back, so that the server offers the one before.
     Withdraw,
+    /// Until the next release, the server does not answer and no restart begins.
+    ServerDown,
 }
 
 /// The release server, and each node's installation.
@@ -59,6 +62,7 @@ struct Shared {
     latest: u64,
     broken: BTreeSet<u64>,
     is_withdrawn: bool,
+    is_down: bool,
     computers: BTreeMap<NodeIndex, Computer>,
     /// Commands that need the mesh: a node, and the version to restart with, if any.
     pending: Vec<(NodeIndex, Option<u64>)>,
@@ -72,6 +76,10 @@ struct Computer {
     /// The requests that it has sent to the server.
     requests: u64,
     cancellations: u64,
+    /// Whether it has not checked since its last download began.
+    has_downloaded: bool,
+    /// Whether the latest version has changed in that time.
+    is_outdated: bool,
     /// The setting at its boot, and what its user has chosen since.
     chosen: Vec<UpdateAction>,
     ready_at: Time,
@@ -126,14 +134,14 @@ impl Updates {
                 Ok(Report::State(self.lock().computer(node).state.clone()))
             }
             Command::Check => {
-                let newer = self.lock().fetch(node);
+                let newer = self.lock().fetch(node, false);
                 task.sleep(Duration::from_millis(100)).await;
                 newer.map(Report::Newer)
             }
             Command::Download => {
                 let cancellations = || self.lock().computer(node).cancellations;
                 let before = cancellations();
-                let newer = self.lock().fetch(node);
+                let newer = self.lock().fetch(node, true);
                 for _chunk in 0..4 {
                     task.sleep(Duration::from_millis(500)).await;
                     if cancellations() != before {
@@ -148,8 +156,11 @@ impl Updates {
             }
             Command::Restart(version) => {
                 let mut shared = self.lock();
-                let version = version.parse().ok().filter(|_| !shared.is_withdrawn);
+                let version = version.parse().ok().filter(|_| !shared.is_down);
                 let version = version.ok_or_else(|| Failure("the version is gone".to_owned()))?;
+                if shared.computer(node).is_outdated {
+                    shared.violation = Some(format!("node {node} installs an outdated download"));
+                }
                 shared.pending.push((node, Some(version)));
                 Ok(Report::Restarting)
             }
@@ -162,10 +173,16 @@ impl Shared {
         self.computers.entry(node).or_default()
     }
 
-    fn fetch(&mut self, node: NodeIndex) -> Result<Option<Release>, Failure> {
+    fn offer(&mut self, latest: u64, is_withdrawn: bool) {
+        (self.latest, self.is_withdrawn) = (latest, is_withdrawn);
+        (self.computers.values_mut()).for_each(|it| it.is_outdated = it.has_downloaded);
+    }
+
+    fn fetch(&mut self, node: NodeIndex, downloads: bool) -> Result<Option<Release>, Failure> {
         use UpdateAction::{Automatic, Check, Install, Notify};
         let computer = self.computer(node);
         computer.requests += 1;
+        (computer.has_downloaded, computer.is_outdated) = (downloads, false);
         let installed = computer.version;
         if ![Notify, Automatic, Check, Install]
             .iter()
@@ -173,11 +190,12 @@ impl Shared {
         {
             self.violation = Some(format!("node {node} contacts the server without consent"));
         }
-        if self.is_withdrawn {
+        if self.is_down {
             return Err(Failure("the server does not answer".to_owned()));
         }
-        Ok((self.latest > installed).then(|| Release {
-            version: self.latest.to_string(),
+        let offered = self.latest.saturating_sub(u64::from(self.is_withdrawn));
+        Ok((offered > installed).then(|| Release {
+            version: offered.to_string(),
             obstacle: None,
         }))
     }
@@ -227,12 +245,19 @@ impl Mesh {
             UpdateAction::Check => Request::Check,
             UpdateAction::Install => Request::Install,
             UpdateAction::Publish | UpdateAction::PublishBroken => {
-                (shared.latest, shared.is_withdrawn) = (shared.latest + 1, false);
+                let next = shared.latest + 1;
+                shared.offer(next, false);
+                shared.is_down = false;
                 let broken = (action == UpdateAction::PublishBroken).then_some(shared.latest);
                 shared.broken.extend(broken);
                 return true;
             }
-            UpdateAction::Withdraw => return !std::mem::replace(&mut shared.is_withdrawn, true),
+            UpdateAction::Withdraw => {
+                let latest = shared.latest;
+                shared.offer(latest, true);
+                return true;
+            }
+            UpdateAction::ServerDown => return !std::mem::replace(&mut shared.is_down, true),
         };
         drop(shared);
         let is_told = self.tell_actor(node, UPDATER, &Message::User(request));
@@ -265,12 +290,13 @@ impl Mesh {
         let worker = self.phase(node, Address::Worker(DeviceId(0)));
         let mut shared = self.updates();
         let Computer {
+            version,
             state,
             ready_at,
             restart,
             ..
         } = shared.computer(node);
-        state.models = self.served_models(node);
+        (state.version, state.models) = (version.to_string(), self.served_models(node));
         let is_loading = self.time() < *ready_at || worker.is_some_and(|it| it == "loading");
         state.is_loading = is_loading && !state.models.is_empty();
         let serves = self.is_up(node) && !state.is_loading;

@@ -4,7 +4,7 @@ use super::plan::{Plan, index, of, one_of};
 use super::stage::Stage;
 use crate::apps::Action;
 use crate::apps::updates::UpdateAction::{
-    self, Automatic, Check, Install, Notify, Off, Publish, PublishBroken, Withdraw,
+    self, Automatic, Check, Install, Notify, Off, Publish, PublishBroken, ServerDown, Withdraw,
 };
 use crate::builder::section;
 use crate::scenario::file::fault::{Actor, Fall, Fault};
@@ -58,6 +58,7 @@ impl Releases {
                 Install,
                 Publish,
                 PublishBroken,
+                Withdraw,
             ];
             act(stage, at, actions[index(draw, actions.len())]);
         } else if of(draw, 300) {
@@ -75,7 +76,7 @@ impl Releases {
     /// The recovery checks expect nodes to stay up.
     pub(super) fn end(&self, stage: &mut Stage<'_>) {
         if self.nodes > 0 {
-            act(stage, 0, Withdraw);
+            act(stage, 0, ServerDown);
         }
     }
 }

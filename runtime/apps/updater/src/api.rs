@@ -27,7 +27,7 @@ pub enum Answer {
 }
 
 /// Whether a member may restart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
     /// Not now: this computer wants to restart too, or does not serve yet.
     Wait,
@@ -35,6 +35,8 @@ pub enum Verdict {
     Proceed,
     /// The two computers share no model.
     Unrelated,
+    /// This computer runs this version, and cannot serve a shared model.
+    Failed(String),
 }
 
 /// What the user asks for.
@@ -95,6 +97,6 @@ pub struct Status {
     pub phase: Phase,
     /// The latest version, if it is newer than the running one.
     pub newer: Option<String>,
-    /// Why the last check or update failed, or why this copy cannot install `newer`.
+    /// Why the last check or update failed, or why `newer` is not installed.
     pub failure: Option<String>,
 }

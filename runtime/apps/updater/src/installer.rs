@@ -43,6 +43,8 @@ pub enum Report {
 pub struct State {
     /// The setting.
     pub mode: Option<Mode>,
+    /// The running version.
+    pub version: String,
     /// The version that this process has failed to restart with, and the reason as its obstacle.
     pub failed: Option<Release>,
     /// Whether the node is about to restart, for any reason.

@@ -10,13 +10,16 @@
 //! | Downloading | Restarting  | it was ordered                                           |
 //! | Downloading | Waiting     | it was not                                               |
 //! | Waiting     | Restarting  | it is this computer's turn, or the user orders it        |
-//! | any         | Idle        | a step fails, or an automatic update is turned off       |
+//! | Waiting     | Checking    | a day has passed                                         |
+//! | Restarting  | Downloading | a last check finds another version                       |
+//! | any         | Idle        | a step fails, or the update is withdrawn or turned off   |
 //!
 //! # Invariants
 //! The release server is contacted only on the user's order or setting. Unless the user orders it,
 //! a computer does not restart while another one with one of its models is restarting, is loading
-//! after its start, or cannot serve that model. The last keeps a bad release from spreading.
-//! No member can hold it back for longer than [`WAIT_MAX`].
+//! after its start, or cannot serve that model. That ends after [`WAIT_MAX`], unless the other one
+//! fails with the very version that is to be installed: a bad release must not spread.
+//! A restart begins only if a check just before has found its version to be the latest.
 //!
 //! # After restart
 //! It saves nothing. It cancels any earlier download, begins with a check, and assumes that any
@@ -64,6 +67,9 @@ const STEP_WAIT: Duration = Duration::from_mins(3);
 const DOWNLOAD_WAIT: Duration = Duration::from_hours(6);
 /// Two hashes for each of a computer's models, several times over.
 const MODELS_MAX: usize = 1_024;
+
+const HELD_BACK: &str = "Another computer cannot load a shared model with it, so it is not \
+                         installed automatically.";
 
 type Ctx = Context<Updater>;
 
@@ -129,9 +135,10 @@ impl Updater {
         self.begin(ctx, Phase::Checking, &Command::Check)
     }
 
+    /// The release may have been withdrawn or superseded since its download began.
     fn restart(&mut self, ctx: &mut Ctx) -> Outcome {
-        let version = self.status.newer.clone().unwrap_or_default();
-        self.begin(ctx, Phase::Restarting, &Command::Restart(version))
+        self.status.failure = None;
+        self.begin(ctx, Phase::Restarting, &Command::Check)
     }
 
     fn begin(&mut self, ctx: &mut Ctx, phase: Phase, command: &Command) -> Outcome {
@@ -157,23 +164,29 @@ impl Updater {
             Ok(Report::Restarting | Report::State(_)) => return Ok(()),
             Err(why) => return self.fail(ctx, why),
         };
-        self.status.newer = release.as_ref().map(|it| it.version.clone());
-        match release.map(|Release { obstacle, .. }| obstacle) {
-            Some(Some(obstacle)) => self.fail(ctx, obstacle),
-            Some(None) if is_wanted && self.status.phase == Phase::Checking => {
-                ctx.watch_members();
-                self.begin(ctx, Phase::Downloading, &Command::Download)
+        let newer = release.as_ref().map(|it| it.version.clone());
+        let is_same = std::mem::replace(&mut self.status.newer, newer) == self.status.newer;
+        let release = release.filter(|it| is_wanted || it.obstacle.is_some());
+        let Some(Release { version, obstacle }) = release else {
+            self.backoff = Duration::ZERO;
+            return self.rest(ctx, CHECK_EVERY);
+        };
+        match (obstacle, self.status.phase) {
+            (Some(obstacle), _) => self.fail(ctx, obstacle),
+            (None, Phase::Restarting) if is_same => {
+                self.begin(ctx, Phase::Restarting, &Command::Restart(version))
             }
-            Some(None) if self.is_ordered => self.restart(ctx),
-            Some(None) if is_wanted => {
-                self.peers.forget_answers();
+            (None, Phase::Downloading) if self.is_ordered => self.restart(ctx),
+            (None, Phase::Downloading) => {
+                self.peers.begin_wait(version);
                 self.status.phase = Phase::Waiting;
                 (self.waiting_since, self.due) = (ctx.uptime(), ctx.uptime());
+                self.due_unix = ctx.unix_time() + CHECK_EVERY;
                 inspect(ctx)
             }
-            Some(None) | None => {
-                self.backoff = Duration::ZERO;
-                self.rest(ctx, CHECK_EVERY)
+            (None, _) => {
+                ctx.watch_members();
+                self.begin(ctx, Phase::Downloading, &Command::Download)
             }
         }
     }
@@ -225,7 +238,7 @@ impl Updater {
             Phase::Idle if is_due => self.rest(ctx, CHECK_EVERY),
             Phase::Waiting if state.mode != Some(Mode::Install) => self.rest(ctx, CHECK_EVERY),
             Phase::Waiting if self.peers.is_asking() => Ok(()),
-            Phase::Waiting if self.waiting_since + WAIT_MAX <= now => self.restart(ctx),
+            Phase::Waiting if self.due_unix <= ctx.unix_time() => self.check(ctx),
             Phase::Waiting if self.due <= now => self.ask_for_turn(ctx, state),
             Phase::Idle | Phase::Waiting => self.wake_at(ctx, self.due),
         }
@@ -245,10 +258,18 @@ impl Updater {
 
     fn end_round(&mut self, ctx: &mut Ctx) -> Outcome {
         let members = || ctx.members().is_loaded().then(|| ctx.members().ids());
-        match self.peers.end_round(ctx.uptime(), others(ctx), members) {
-            Some(true) if self.status.phase == Phase::Waiting => self.restart(ctx),
-            Some(false) if self.status.phase == Phase::Waiting => self.ask_later(ctx),
-            Some(_) | None => Ok(()),
+        let agreed = self.peers.end_round(ctx.uptime(), others(ctx), members);
+        let Some(is_agreed) = agreed.filter(|_| self.status.phase == Phase::Waiting) else {
+            return Ok(());
+        };
+        let (has_failed, is_late) = (
+            self.peers.has_failed(),
+            self.waiting_since + WAIT_MAX <= ctx.uptime(),
+        );
+        self.status.failure = has_failed.then(|| HELD_BACK.to_owned());
+        match !has_failed && (is_agreed || is_late) {
+            true => self.restart(ctx),
+            false => self.ask_later(ctx),
         }
     }
 
@@ -273,7 +294,9 @@ impl Updater {
             let verdict = match state {
                 // A draining node withdraws its models.
                 Some(it) if it.is_restarting => Verdict::Wait,
-                Some(it) if !it.failed_models.is_disjoint(&models) => Verdict::Wait,
+                Some(it) if !it.failed_models.is_disjoint(&models) => {
+                    Verdict::Failed(it.version.clone())
+                }
                 Some(it) if it.models.is_disjoint(&models) => Verdict::Unrelated,
                 Some(_) if !is_leaving => Verdict::Proceed,
                 Some(_) | None => Verdict::Wait,

@@ -17,12 +17,14 @@ fn messages_between_members_keep_their_encoding() {
         hex(&Answer::Turn(Verdict::Wait)),
         hex(&Answer::Turn(Verdict::Proceed)),
         hex(&Answer::Turn(Verdict::Unrelated)),
+        hex(&Answer::Turn(Verdict::Failed("1".to_owned()))),
     ];
     let golden = [
         "6c169e40da0a34a7000107",
         "e3ab924760480fe30000",
         "d265dc4323057cb40001",
         "a0d75f1d52136af10002",
+        "GOLDEN00030131",
     ];
     assert_eq!(all, golden);
 }

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a computer may be away for its update: ten minutes of draining, five for the trial, and
-/// some to start. After that it counts as switched off.
+/// How long a computer may be away for its update: ten minutes of draining, and ten for the trial
+/// and the start. After that it counts as switched off.
 pub const ABSENCE: Duration = Duration::from_mins(20);
 /// Four times the members that a network lists.
 const LOST_MAX: usize = 4_096;
@@ -24,6 +24,10 @@ pub(crate) struct Peers {
     lost: BTreeMap<NodeId, Duration>,
     /// Those whose last answer was `Unrelated`. Their absence does not matter.
     unrelated: BTreeSet<NodeId>,
+    /// The version that this computer waits to install.
+    version: String,
+    /// Those whose last answer was that they fail with that version. Their absence changes nothing.
+    failed: BTreeSet<NodeId>,
     round: Option<Round>,
 }
 
@@ -55,9 +59,18 @@ impl Peers {
         }
     }
 
-    /// Forgets the answers for an earlier version, because models change.
-    pub(crate) fn forget_answers(&mut self) {
+    /// Begins the wait for a version. Models may have changed since the earlier answers.
+    pub(crate) fn begin_wait(&mut self, version: String) {
         self.unrelated.clear();
+        if self.version != version {
+            self.version = version;
+            self.failed.clear();
+        }
+    }
+
+    /// Whether a member has installed the version, and cannot serve a shared model with it.
+    pub(crate) fn has_failed(&self) -> bool {
+        !self.failed.is_empty()
     }
 
     pub(crate) const fn is_asking(&self) -> bool {
@@ -73,17 +86,25 @@ impl Peers {
     pub(crate) fn on_answer(&mut self, peer: NodeId, verdict: Option<Verdict>) {
         let Some(round) = &mut self.round else { return };
         round.awaited -= 1;
-        round
-            .agreed
-            .extend((verdict == Some(Verdict::Proceed)).then_some(peer));
+        let Some(verdict) = verdict else { return };
+        (round.agreed).extend((verdict == Verdict::Proceed).then_some(peer));
+        self.unrelated.remove(&peer);
         match verdict {
-            Some(Verdict::Unrelated) => drop(self.unrelated.insert(peer)),
-            Some(Verdict::Wait | Verdict::Proceed) => drop(self.unrelated.remove(&peer)),
-            None => {}
+            Verdict::Failed(version) if version == self.version => {
+                self.failed
+                    .extend((self.failed.len() < LOST_MAX).then_some(peer));
+            }
+            // It may be restarting, or loading once more.
+            Verdict::Wait => {}
+            Verdict::Proceed | Verdict::Failed(_) => drop(self.failed.remove(&peer)),
+            Verdict::Unrelated => {
+                self.failed.remove(&peer);
+                self.unrelated.insert(peer);
+            }
         }
     }
 
-    /// Ends the round once all have answered, and returns whether it is this computer's turn.
+    /// Ends the round once all have answered, and returns whether they all agree.
     /// `members` is `None` while the networks are loading.
     pub(crate) fn end_round(
         &mut self,

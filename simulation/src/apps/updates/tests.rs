@@ -2,7 +2,7 @@
 //! that begin with 117 have the rest.
 
 use super::UpdateAction::{
-    self, Automatic, Install, Notify, Off, Publish, PublishBroken, Withdraw,
+    self, Automatic, Install, Notify, Off, Publish, PublishBroken, ServerDown, Withdraw,
 };
 use crate::tests::met;
 use crate::{Mesh, millis, secs};
@@ -74,7 +74,7 @@ fn cancelled_download_begins_again_if_it_is_wanted_again() {
         mesh.act_on_updates(0, Off);
         mesh.run_for(millis(100));
         mesh.act_on_updates(0, action);
-        assert_eq!(after(&mut mesh, 10), [1, 2, 4]);
+        assert_eq!(after(&mut mesh, 10), [1, 2, 5]);
     }
 }
 
@@ -82,7 +82,7 @@ fn cancelled_download_begins_again_if_it_is_wanted_again() {
 fn ordered_download_ignores_the_setting() {
     let mut mesh = downloading(Install);
     mesh.act_on_updates(0, Off);
-    assert_eq!(after(&mut mesh, MINUTE), [1, 2, 2]);
+    assert_eq!(after(&mut mesh, MINUTE), [1, 2, 3]);
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn start_and_failure_cancel_any_stray_download() {
     let cancellations = |mesh: &Mesh| mesh.updates().computer(0).cancellations;
     let mut mesh = downloading(Install);
     assert_eq!(cancellations(&mesh), 1);
-    mesh.act_on_updates(0, Withdraw);
+    mesh.act_on_updates(0, ServerDown);
     after(&mut mesh, MINUTE);
     assert!(status(&mesh).failure.is_some());
     assert_eq!(cancellations(&mesh), 2);
@@ -115,6 +115,53 @@ fn version_that_cannot_serve_a_shared_model_does_not_spread() {
     assert_eq!(after(&mut mesh, 2 * MINUTE)[..2], [1, 2]);
 }
 
+/// Node 0 waits for its turn, because node 1 runs this version and cannot load their model.
+fn beside_failed_member(version: u64) -> Mesh {
+    let mut mesh = providers(2, &[Publish]);
+    mesh.updates().computer(1).version = version;
+    mesh.updates().computer(1).state.failed_models.insert(0);
+    mesh.act_on_updates(0, Automatic);
+    assert_eq!(after(&mut mesh, MINUTE), [0, 1, 2]);
+    assert_eq!(status(&mesh).phase, Phase::Waiting);
+    mesh
+}
+
+#[test]
+fn bad_release_is_held_back_until_the_next_even_if_its_victim_is_gone() {
+    let mut mesh = beside_failed_member(1);
+    mesh.kill(1);
+    assert_eq!(after(&mut mesh, 25 * HOUR)[..2], [0, 1]);
+    assert!(status(&mesh).failure.unwrap().contains("cannot load"));
+    mesh.act_on_updates(0, Publish);
+    assert_eq!(after(&mut mesh, 24 * HOUR)[..2], [2, 2]);
+}
+
+#[test]
+fn superseded_download_is_not_installed() {
+    for is_ordered in [false, true] {
+        let mut mesh = beside_failed_member(0);
+        assert_eq!(status(&mesh).failure, None);
+        mesh.act_on_updates(0, Publish);
+        match is_ordered {
+            true => drop(mesh.act_on_updates(0, Install)),
+            false => mesh.updates().computer(1).state.failed_models.clear(),
+        }
+        assert_eq!(after(&mut mesh, 2 * MINUTE)[..2], [2, 2]);
+    }
+}
+
+#[test]
+fn withdrawn_release_is_not_installed() {
+    let waiting = beside_failed_member(0);
+    waiting.updates().computer(1).state.failed_models.clear();
+    for mut mesh in [waiting, downloading(Install)] {
+        mesh.act_on_updates(0, Withdraw);
+        assert_eq!(after(&mut mesh, 2 * MINUTE), [0, 1, 3]);
+        let Status { phase, newer, .. } = status(&mesh);
+        assert_eq!((phase, newer), (Phase::Idle, None));
+    }
+}
+
 #[test]
 fn loading_member_counts_for_twenty_minutes_whatever_its_models() {
     let mut builder = Mesh::seed(1).nodes(2).engines(&[0]);
@@ -130,7 +177,7 @@ fn loading_member_counts_for_twenty_minutes_whatever_its_models() {
 
 #[test]
 fn failed_checks_back_off() {
-    let mut mesh = providers(1, &[Withdraw, Automatic]);
+    let mut mesh = providers(1, &[ServerDown, Automatic]);
     // After 0, 0.5, 1.5 and 3.5 hours.
     assert_eq!(after(&mut mesh, 4 * HOUR), [0, 1, 4]);
     assert!(status(&mesh).failure.is_some());
@@ -142,9 +189,9 @@ fn failed_checks_back_off() {
 #[test]
 fn broken_version_costs_one_restart_a_day() {
     let mut mesh = providers(1, &[PublishBroken, Automatic]);
-    assert_eq!(after(&mut mesh, MINUTE), [0, 2, 2]);
+    assert_eq!(after(&mut mesh, MINUTE), [0, 2, 3]);
     mesh.crash_actor(0, UPDATER);
-    assert_eq!(after(&mut mesh, 23 * HOUR), [0, 2, 2]);
+    assert_eq!(after(&mut mesh, 23 * HOUR), [0, 2, 3]);
     assert_eq!(status(&mesh).failure.as_deref(), Some("the trial failed"));
     mesh.act_on_updates(0, Publish);
     assert_eq!(after(&mut mesh, 2 * HOUR)[..2], [2, 3]);
@@ -222,6 +269,13 @@ fn detects_restart_without_consent() {
     let mut mesh = providers(1, &[Publish, Notify]);
     assert_detects(&mut mesh, "update without consent", |it| {
         it.computer(0).state.mode = Some(Mode::Install);
+    });
+}
+
+#[test]
+fn detects_restart_with_an_outdated_download() {
+    assert_detects(&mut downloading(Install), "outdated download", |it| {
+        it.computer(0).is_outdated = true;
     });
 }
 
