@@ -3,12 +3,16 @@
 unshare --map-root-user --net --mount python3 tools/release/test_update.py PROGRAM
 """
 
+import contextlib
 import fcntl
 import itertools
 import json
 import os
 import shutil
+import socket
+import socketserver
 import subprocess
+import sys
 import tarfile
 import threading
 import time
@@ -17,7 +21,10 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from test_release import PLATFORM, PROGRAM, Fixture, main, run
+from test_release import HERE, PLATFORM, PROGRAM, Fixture, main, run
+
+sys.path.append(str(HERE.parent / "package"))
+from variants import write_model
 
 PORTS = itertools.count(20_000)
 QUIET = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
@@ -135,46 +142,110 @@ class Update(Fixture):
         self.tool("script", f"#!/bin/sh\n{body}\n")
         return self.release(version, program=self.tools / "script")
 
-    def test_four_nodes_update_themselves_in_turn_and_break_no_answer(self):
+    @contextlib.contextmanager
+    def four_nodes_under_load(self, model, lengths, **start):
+        """Yields the nodes, and a function that waits until all are done with a release."""
         nodes = [Computer(self, f"user-{n}") for n in range(4)]
-        nodes[0].start()
+        nodes[0].start(**start)
         (self.top / "ticket").write_text(nodes[0].out("ticket", "new"), encoding="utf-16")
         for it in nodes[1:]:
-            it.start("--join-file", self.top / "ticket")
+            it.start("--join-file", self.top / "ticket", **start)
         (self.top / "ticket").unlink()
-        self.release("0.6.1", program=PROGRAM)
         done, answers, away = threading.Event(), [], set()
 
         def load(node, tokens):
             while not done.wait(0.1):
-                answers.append(node.ask(tokens))
+                answers.append(node.ask(tokens, model))
 
         def is_connected(node):
             return sum(it["fresh"] for it in node.status().get("peers", [])) == len(nodes) - 1
 
-        def have_updated():
-            # One that is away in both passes was away together with the others.
-            away.add(sum(not it.is_ready() for it in [it for it in nodes if not it.is_ready()]))
-            return all(it.current() == "0.6.1" and it.is_ready() for it in nodes)
+        def offer(is_done):
+            def are_done():
+                # One that is away in both passes was away together with the others.
+                absent = [it for it in nodes if not it.is_ready()]
+                away.add(sum(not it.is_ready() for it in absent))
+                return all(is_done(it) and it.is_ready() for it in nodes)
+
+            until(lambda: all(map(is_connected, nodes)))
+            for it in nodes:
+                it.out("config", "set", "auto_update", "notify")
+                it.out("config", "set", "auto_update", "install")
+            until(are_done, step=0.2, seconds=600)
+            until(lambda: all(map(is_connected, nodes)))
 
         with ThreadPoolExecutor(8) as pool:
-            # The long answers take 20 s, which is more than a plain stop waits.
-            clients = [pool.submit(load, it, tokens) for it in nodes for tokens in (25, 1_000)]
+            clients = [pool.submit(load, it, tokens) for it in nodes for tokens in lengths]
             try:
-                until(lambda: all(map(is_connected, nodes)))
-                for it in nodes:
-                    it.out("config", "set", "auto_update", "install")
-                until(have_updated, step=0.2, seconds=600)
-                until(lambda: all(map(is_connected, nodes)))
+                yield nodes, offer
             finally:
                 done.set()
         for it in clients:
             it.result()
-        self.assertEqual([it.running() for it in nodes], ["0.6.1"] * 4)
         self.assertEqual(away, {0, 1})
         self.assertNotIn(False, answers)
         self.assertGreater(answers.count(True), 50)
         print(f"{answers.count(True)} whole answers, {answers.count(None)} refusals")
+
+    def test_four_nodes_update_themselves_in_turn_and_break_no_answer(self):
+        self.release("0.6.1", program=PROGRAM)
+        # The long answers take 20 s, which is more than a plain stop waits.
+        with self.four_nodes_under_load("scripted", (25, 1_000)) as (nodes, offer):
+            offer(lambda it: it.current() == "0.6.1")
+        self.assertEqual([it.running() for it in nodes], ["0.6.1"] * 4)
+
+    def release_with(self, version, name, wrong):
+        """The real program, with one of llama.cpp's names changed."""
+        program, bad = PROGRAM.read_bytes(), self.tools / "bad"
+        self.assertIn(name + b"\0", program)
+        bad.write_bytes(program.replace(name + b"\0", wrong + b"\0"))
+        bad.chmod(0o755)
+        self.release(version, program=bad)
+
+    def test_four_nodes_refuse_a_bad_release_and_take_the_next(self):
+        self.release_with("0.6.1", b"blk.%d.ffn_down", b"blk.%d.ffn_dawn")
+        models = ["--model=builtin", "--threads=1"]
+        with self.four_nodes_under_load("builtin", [20], models=models) as (nodes, offer):
+            offer(lambda it: "cannot load the model builtin" in it.run("status").stdout)
+            self.assertEqual({(it.current(), it.running()) for it in nodes}, {("0.6.0", "0.6.0")})
+            self.release("0.6.2", program=PROGRAM)
+            offer(lambda it: it.current() == "0.6.2")
+        self.assertEqual([it.running() for it in nodes], ["0.6.2"] * 4)
+
+    def test_trial_loads_downloads_but_excuses_a_model_that_never_worked(self):
+        it = Computer(self, "anna")
+        folder = it.data / "models/hub/org/repo"
+        folder.mkdir(parents=True)
+        write_model(folder / "other.gguf")
+        # The built-in model has another architecture or quantization, so both are tried.
+        whole = (folder / "other.gguf").read_bytes()
+        self.release_script("0.6.1", "echo model 0: computes; echo trial passed")
+        self.fails(it.run("update"), "cannot load the model other")
+        (folder / "other.gguf").write_bytes(whole.replace(b"ffn_down", b"ffn_dawn"))
+        self.release("0.6.2", program=PROGRAM)
+        self.assertIn("to 0.6.2", it.out("update"))
+
+    def test_download_through_a_socks_proxy(self):
+        it, served = Computer(self, "anna"), []
+        self.release("0.6.1")
+        origin = self.server.server_address
+
+        class Socks(socketserver.BaseRequestHandler):
+            def handle(self):
+                for reply in (b"\5\0", b"\5\0\0\1" + bytes(6)):
+                    self.request.recv(64)
+                    self.request.sendall(reply)
+                with socket.create_connection(origin) as server:
+                    served.append(self.request.recv(4096))
+                    server.sendall(served[-1])
+                    self.request.sendall(server.makefile("rb").read())
+
+        proxy = self.enterContext(socketserver.TCPServer(("127.0.0.1", 0), Socks))
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        self.addCleanup(proxy.shutdown)
+        it.user["ALL_PROXY"] = f"socks5h://127.0.0.1:{proxy.server_address[1]}"
+        self.assertIn("0.6.1 is available", it.out("update", "--check"))
+        self.assertIn(b"manifest.json", served[0])
 
     def test_server_is_contacted_only_after_consent(self):
         it, paths = Computer(self, "anna"), []
@@ -320,7 +391,7 @@ class Update(Fixture):
         it.out("update")
         self.assertEqual((it.running(), it.out("identity", "show")), ("0.6.1", identity))
 
-    def test_loaded_model_stays_out_of_the_trial_and_answers_afterwards(self):
+    def test_snapshot_lists_no_served_models_and_they_answer_afterwards(self):
         it = Computer(self, "anna")
         it.start(models=())
         it.out("models", "load", "builtin", "--wait")

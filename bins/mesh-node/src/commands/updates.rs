@@ -4,11 +4,12 @@
 //! process, so it keeps its flags, its terminal and its place in the service manager.
 
 use super::client;
+use crate::cli::Serve;
 use crate::file::own_program;
 use crate::print::{self, Output};
+use crate::serve::trial;
 use anyhow::{Context, Result, bail};
 use node::operations::{About, Update};
-use node::store::Home;
 use node::updater::{self, Phase, Status};
 use serde_json::json;
 use std::path::Path;
@@ -18,8 +19,8 @@ use update::{Package, Release, Version};
 const POLL: Duration = Duration::from_millis(100);
 /// A minute, for the node's stop and its next start. While it answers, its own limits apply.
 const SILENT_POLLS_MAX: u32 = 600;
-/// A trial may take five minutes more.
-const TRIAL_POLLS_MAX: u32 = 3_000;
+/// A trial loads models, which may take an hour from a slow disk.
+const TRIAL_POLLS_MAX: u32 = 36_000;
 
 /// The package of this program.
 pub(super) fn package() -> Result<Package> {
@@ -79,7 +80,6 @@ fn available(package: &Package, release: &Release) -> Output {
 
 fn update_stopped(home: &Path, package: &Package, release: &Release) -> Result<String> {
     let staged = package.stage(release, &|| false)?;
-    let _lock = Home::open(home)?;
     // Its flags are unknown, and another node may have the default ports.
     let serve = [
         "serve",
@@ -88,7 +88,7 @@ fn update_stopped(home: &Path, package: &Package, release: &Release) -> Result<S
         "--home",
     ];
     let serve = serve.into_iter().map(Into::into).chain([home.into()]);
-    staged.activate(home, &Vec::from_iter(serve))?;
+    trial::install(&staged, home, (&Serve::default(), &Vec::from_iter(serve)))?;
     Ok(staged.version().to_string())
 }
 

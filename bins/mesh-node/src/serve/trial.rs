@@ -1,18 +1,45 @@
-//! `serve --trial`: tests whether this version starts with the user's settings and data.
+//! `serve --trial`: tests whether a new version works with the user's settings, data and models.
+
+mod models;
 
 use super::{THREADS_WAIT, configure};
 use crate::cli::Serve;
 use crate::file::File;
 use crate::{check, print};
 use anyhow::{Context, Result, bail};
-use node::{LogTail, Node};
+use node::store::Home;
+use node::{LogTail, ModelTrial, Node, Sample};
+use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
+use update::Staged;
 
 /// Actors read their state only after they have started, and may fail then.
 const SETTLE: Duration = Duration::from_secs(1);
+
+/// Has a new version run its trial, and makes it the current one if it passes. The node has stopped.
+/// It starts with `flags`, which are parsed from `arguments`.
+pub(crate) fn install(
+    staged: &Staged,
+    home: &Path,
+    (flags, arguments): (&Serve, &[OsString]),
+) -> Result<()> {
+    let _lock = Home::open(home)?;
+    // Broken settings or a broken engine give nothing to compare with.
+    let own = File::read(home).and_then(|(file, _)| {
+        let (config, settings, options, _) = configure(home, &file, flags, &LogTail::default())?;
+        Ok(ModelTrial::new(config, settings.llama, &options)?)
+    });
+    let own = own.ok().flatten();
+    let samples = own.as_ref().map(ModelTrial::samples).unwrap_or_default();
+    let references = Vec::from_iter(samples.iter().map(|it| &*it.reference));
+    let output = staged.try_out(home, arguments, &references)?;
+    let run = |it: &Sample| own.as_ref()?.run(&it.reference).ok();
+    models::compare(&samples, &output, run)?;
+    Ok(staged.activate()?)
+}
 
 /// Runs a node on the snapshot until it is ready. No client or peer can reach it, so it
 /// acknowledges nothing that would be lost with the snapshot.
@@ -34,6 +61,7 @@ pub(super) fn run(home: &Path, snapshot: &Path, serve: &Serve) -> Result<ExitCod
     options.upstreams.clear();
     (options.public, options.received, options.config_file) = (None, None, None);
     (options.is_isolated, settings.otlp) = (true, None);
+    let engine = (config.clone(), settings.llama.clone(), options.clone());
     let runtime = tokio::runtime::Runtime::new()?;
     let why_not = runtime.block_on(async {
         let node = Node::start_with_options(config, settings, options).await?;
@@ -45,6 +73,12 @@ pub(super) fn run(home: &Path, snapshot: &Path, serve: &Serve) -> Result<ExitCod
     runtime.shutdown_timeout(THREADS_WAIT);
     if let Some(why) = why_not? {
         bail!("{why}");
+    }
+    if let Ok(references) = std::fs::read_to_string(snapshot.join(update::TRIAL_MODELS))
+        && !references.is_empty()
+        && let Some(trial) = ModelTrial::new(engine.0, engine.1, &engine.2)?
+    {
+        models::report(&trial, &references);
     }
     print::line(update::TRIAL_PASSED);
     Ok(ExitCode::SUCCESS)

@@ -3,8 +3,8 @@
 //! 1. [`Package::newer_release`] verifies the latest manifest.
 //! 2. [`Package::stage`] verifies and unpacks the archives beside the running version.
 //! 3. The caller stops the node.
-//! 4. [`Staged::activate`] runs the new program on a snapshot of the home, and then points
-//!    `current` at it.
+//! 4. [`Staged::try_out`] runs the new program on a snapshot of the home.
+//! 5. [`Staged::activate`] points `current` at it.
 //!
 //! Replacing `current` is the only step that affects the next start, and it is atomic. An update
 //! can therefore be killed at any point, and needs no recovery.
@@ -20,7 +20,7 @@ mod tests;
 pub use package::Package;
 pub use releases::Release;
 pub use semver::Version;
-pub use trial::{TRIAL_FLAG, TRIAL_PASSED, trial_folder};
+pub use trial::{TRIAL_FLAG, TRIAL_MODELS, TRIAL_PASSED, trial_folder};
 pub use versions::Staged;
 
 use std::io;
@@ -76,7 +76,7 @@ pub enum Error {
     #[error("The download was cancelled.")]
     Cancelled,
     /// The new program failed its trial, for this reason.
-    #[error("The new version does not start on this computer, so the current one stays: {0}")]
+    #[error("The new version does not work on this computer, so the current one stays: {0}")]
     Trial(String),
     /// There is no room for this path.
     #[error("There is not enough disk space for {0}. Free some space, then try again.")]

@@ -122,7 +122,7 @@ mod installed {
 
     #[test]
     fn first_windows_program_runs_the_current_version() {
-        let (top, home) = (folder("windows"), folder("windows-home"));
+        let top = folder("windows");
         let install = |root: &Path, version| {
             let program = install(root, version, "").with_extension("exe");
             let about = program.with_file_name("release.json");
@@ -138,11 +138,7 @@ mod installed {
         );
         let second = install(&root, "0.6.1");
         assert_eq!(package.successor().unwrap(), None);
-        let pass = ["-c".into(), format!("echo {TRIAL_PASSED}").into()];
-        Staged::open(&second)
-            .unwrap()
-            .activate(&home.0, &pass)
-            .unwrap();
+        Staged::open(&second).unwrap().activate().unwrap();
         assert_eq!(fs::read_to_string(root.join("current")).unwrap(), "0.6.1");
         let later = Package::of(&second).unwrap();
         assert_eq!(later.successor().unwrap(), None);
@@ -172,18 +168,20 @@ mod installed {
         let migrate = r#"grep -q mine "$1/config.toml" && echo migrated >"$1/config.toml""#;
         let trial = |end: &str| {
             let script = format!("{migrate} && {end}");
-            staged.activate(&home.0, &["-c".into(), script.into()])
+            let tried = staged.try_out(&home.0, &["-c".into(), script.into()], &["a", "b"]);
+            tried.and_then(|output| staged.activate().map(|()| output))
         };
         for (end, reason) in [
             ("kill -KILL $$", "SIGKILL"),
             ("echo no luck >&2 && false", "no luck"),
-            ("true", "exit status: 0"),
+            ("true", "without giving a reason"),
         ] {
             let error = trial(end).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
             assert_eq!(fs::read_link(&current).unwrap(), Path::new("0.6.0"));
         }
-        trial(&format!("echo {TRIAL_PASSED}")).unwrap();
+        let output = trial(&format!(r#"echo {TRIAL_PASSED}; cat "$1/trial-models""#));
+        assert_eq!(output.unwrap(), "trial passed\na\nb");
         assert_eq!(fs::read_link(&current).unwrap(), Path::new("0.6.1"));
         assert_eq!(fs::read_to_string(&config).unwrap(), "mine");
         assert_eq!(fs::read_dir(home.0.join("exports")).unwrap().count(), 0);

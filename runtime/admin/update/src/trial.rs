@@ -14,11 +14,13 @@ use std::time::Duration;
 pub const TRIAL_FLAG: &str = "trial";
 /// The line that a successful trial prints. It must never change either.
 pub const TRIAL_PASSED: &str = "trial passed";
+/// The file in the snapshot that lists the models to try, one reference on each line.
+pub const TRIAL_MODELS: &str = "trial-models";
 
 const POLL: Duration = Duration::from_millis(50);
-/// Five minutes, because a graphics driver can take a few at its first start.
+/// Five minutes for the start and for each model, because a graphics driver can take a few.
 const POLLS_MAX: u32 = 6_000;
-/// A trial prints only its outcome.
+/// A trial prints only its outcomes.
 const OUTPUT_BYTES_MAX: u64 = 64 << 10;
 /// Deeper than any folder that a node creates. It stops links that form a loop.
 const DEPTH_MAX: u32 = 8;
@@ -29,43 +31,60 @@ pub fn trial_folder(home: &Path) -> PathBuf {
     home.join(EXPORTS).join("trial")
 }
 
-pub(crate) fn run(program: &Path, home: &Path, serve: &[OsString]) -> Result<(), Error> {
+/// Returns the output of a passed trial.
+pub(crate) fn run(
+    program: &Path,
+    home: &Path,
+    serve: &[OsString],
+    models: &[&str],
+) -> Result<String, Error> {
     let folder = TempFolder::new(trial_folder(home))?;
     let (snapshot, log) = (folder.0.join("home"), folder.0.join("output"));
-    copy_state(home, &snapshot).map_err(Error::io(&snapshot))?;
+    copy_state(home, &snapshot)
+        .and_then(|()| fs::write(snapshot.join(TRIAL_MODELS), models.join("\n")))
+        .map_err(Error::io(&snapshot))?;
     let mut command = Command::new(program);
     command.args(serve).arg(format!("--{TRIAL_FLAG}"));
-    let status = wait(command.arg(&snapshot), &log).map_err(|it| Error::Trial(it.to_string()))?;
+    let status = wait(command.arg(&snapshot), &log, models.len() + 1)
+        .map_err(|it| Error::Trial(it.to_string()))?;
     let mut output = Vec::new();
     File::open(&log)
         .and_then(|it| it.take(OUTPUT_BYTES_MAX).read_to_end(&mut output))
         .map_err(Error::io(&log))?;
     let output = String::from_utf8_lossy(&output);
     if status.success() && output.lines().any(|line| line == TRIAL_PASSED) {
-        return Ok(());
+        return Ok(output.into_owned());
     }
     Err(Error::Trial(match output.trim_end().lines().last() {
-        Some(line) if status.code().is_some() => line.to_owned(),
-        Some(_) | None => status.to_string(),
+        _ if status.code().is_none() => format!("it crashed, with {status}"),
+        Some(line) => line.to_owned(),
+        None => "it stopped without giving a reason".to_owned(),
     }))
 }
 
-fn wait(command: &mut Command, log: &Path) -> io::Result<ExitStatus> {
+/// Each of the first `steps` outputs gives it more time.
+fn wait(command: &mut Command, log: &Path, steps: usize) -> io::Result<ExitStatus> {
     let log = File::create(log)?;
     let command = command.stdin(Stdio::null()).stdout(log.try_clone()?);
-    let mut child = command.stderr(log).spawn()?;
-    for _ in 0..POLLS_MAX {
+    let mut child = command.stderr(log.try_clone()?).spawn()?;
+    let length = || log.metadata().map(|it| it.len()).ok();
+    let (mut polls, mut steps, mut printed) = (0, steps, length());
+    while polls < POLLS_MAX {
         if let Some(status) = child.try_wait()? {
             return Ok(status);
         }
         std::thread::sleep(POLL);
+        polls += 1;
+        if steps > 0 && printed != length() {
+            (polls, steps, printed) = (0, steps - 1, length());
+        }
     }
     child.kill()?;
     child.wait()?;
-    Err(io::Error::other("it was not ready after five minutes"))
+    Err(io::Error::other("it made no progress for five minutes"))
 }
 
-/// Copies what a backup would hold, except for the list of models, which the trial would load.
+/// Copies what a backup would hold, except for the list of models: the trial loads them one by one.
 fn copy_state(home: &Path, to: &Path) -> io::Result<()> {
     platform::files::make_folder(to)?;
     ENTRIES

@@ -45,13 +45,25 @@ impl Staged {
         (self.package).program_in(&self.root, &self.version().to_string())
     }
 
-    /// Makes this the current version, if it becomes ready on a snapshot of `home`. The caller must
-    /// hold the home's lock. `serve` are the arguments with which the node starts.
+    /// Starts it on a snapshot of `home`, has it try these models, and returns what it prints. The
+    /// caller must hold the home's lock. `serve` are the arguments with which the node starts.
     ///
     /// # Errors
-    /// Fails if the snapshot cannot be written, or the trial fails.
-    pub fn activate(&self, home: &Path, serve: &[OsString]) -> Result<(), Error> {
-        trial::run(&self.program(), home, serve)?;
+    /// Fails if the snapshot cannot be written, or the program does not become ready.
+    pub fn try_out(
+        &self,
+        home: &Path,
+        serve: &[OsString],
+        models: &[&str],
+    ) -> Result<String, Error> {
+        trial::run(&self.program(), home, serve, models)
+    }
+
+    /// Makes this the current version.
+    ///
+    /// # Errors
+    /// The file system's.
+    pub fn activate(&self) -> Result<(), Error> {
         // Another node may have installed a later version meanwhile, and migrated its data.
         let current = current(&self.root).map_err(Error::io(&self.root))?;
         if current.as_ref() >= Some(self.version()) {

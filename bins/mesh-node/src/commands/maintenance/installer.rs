@@ -3,9 +3,9 @@
 use super::{PageMaintenance, State, updates};
 use crate::commands::session;
 use crate::file::File;
+use crate::serve::trial;
 use crate::{flags, print};
 use anyhow::{Context, Result};
-use node::store::Home;
 use node::updater::Mode;
 use node::updater::installer::{self, Command, Failure, Release, Report};
 use std::path::PathBuf;
@@ -37,12 +37,10 @@ impl PageMaintenance {
 
     /// Activates the new version once the node has stopped, and returns its program.
     pub(super) fn activate(&self, staged: &Staged) -> Option<PathBuf> {
-        let activate = || -> Result<PathBuf> {
-            let _lock = Home::open(&self.home)?;
-            staged.activate(&self.home, &flags::for_restart(std::env::args_os().skip(1)))?;
-            Ok(staged.program())
-        };
-        activate().inspect_err(|why| self.fail_update(why)).ok()
+        let arguments = flags::for_restart(std::env::args_os().skip(1));
+        let installed = trial::install(staged, &self.home, (&self.flags, &arguments));
+        installed.inspect_err(|why| self.fail_update(why)).ok()?;
+        Some(staged.program())
     }
 
     fn inspect(&self) -> installer::State {
@@ -55,6 +53,8 @@ impl PageMaintenance {
         };
         installer::State {
             mode,
+            version: (self.package.as_ref())
+                .map_or_else(String::new, |it| it.version().to_string()),
             failed: self.failed_update.borrow().clone(),
             is_restarting: self.state.borrow().needs_stop(),
             ..installer::State::default()
@@ -84,6 +84,7 @@ impl PageMaintenance {
             }
             Command::Restart(version) => {
                 let staged = self.staged.send_replace(None);
+                let staged = staged.filter(|it| it.version().to_string() == *version);
                 let update =
                     State::Update(Arc::new(staged.context("Nothing has been downloaded")?));
                 self.begin(update, || Ok(())).map_err(anyhow::Error::msg)?;

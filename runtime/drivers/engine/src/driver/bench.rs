@@ -1,9 +1,9 @@
-//! Runs a process that measures a model. It is started as a node would start it, but belongs to the
-//! calling thread, and ends with the call.
+//! Runs a process that measures or only loads a model. It is started as a node would start it, but
+//! belongs to the calling thread, and ends with the call.
 
 use super::launch::Launch;
 use super::report::place;
-use messages::ports::processes::Start;
+use messages::ports::processes::{GpuFault, Start};
 use models::LlamaConfig;
 use models::ipc::bench::{Event, Prediction, Speed, Task};
 use models::ipc::process::{self, Lines};
@@ -40,13 +40,30 @@ pub struct Measured {
 /// whether to go on.
 pub fn run(config: &LlamaConfig, task: Task, watch: &mut dyn FnMut(&Measured) -> bool) -> Measured {
     let mut measured = Measured::default();
-    measured.failure = measure(config, task, &mut measured, watch).err();
+    measured.failure = measure(config, (Some(task), None), &mut measured, watch).err();
     measured
+}
+
+/// Why a model has computed no token.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct NotLoaded(pub String);
+
+/// Loads the first model of an engine, which computes a token. After a fault it uses no GPU.
+///
+/// # Errors
+/// The engine's reason.
+pub fn load(config: &LlamaConfig, gpu_fault: Option<GpuFault>) -> Result<Placed, NotLoaded> {
+    let mut measured = Measured::default();
+    let is_loading = &mut |it: &Measured| it.placed.is_none() && it.failure.is_none();
+    let ended = measure(config, (None, gpu_fault), &mut measured, is_loading);
+    let why = measured.failure.or_else(|| ended.err()).unwrap_or_default();
+    measured.placed.map(|it| it.0).ok_or(NotLoaded(why))
 }
 
 fn measure(
     config: &LlamaConfig,
-    task: Task,
+    (task, gpu_fault): (Option<Task>, Option<GpuFault>),
     measured: &mut Measured,
     watch: &mut dyn FnMut(&Measured) -> bool,
 ) -> Result<(), String> {
@@ -56,12 +73,15 @@ fn measure(
         together: vec![model],
         taken: Vec::new(),
         may_draft: false,
-        gpu_fault: None,
+        gpu_fault,
         checks_files: true,
     };
     let launch = Launch::new(config, &start, 0).map_err(|failed| failed.why)?;
     let both = Box::new((launch.setup.clone(), launch.model.clone()));
-    let question = encode(&ToChild::Bench(both, task))?;
+    let question = encode(&match task {
+        Some(task) => ToChild::Bench(both, task),
+        None => ToChild::Load(both),
+    })?;
     let environment = process::environment(&config.environment, config.cache.as_deref());
     let (mut child, Lines { pipes, log, .. }) =
         process::spawn(&config.engine_command, &environment)?;
@@ -127,6 +147,10 @@ impl Measured {
                 let (_, words) = place(&launch.config, &launch.file, placed, &[]);
                 (self.placed, self.percent) = (Some((placed, words)), 0);
             }
+            FromChild::Loaded {
+                placed: Err(failed),
+                ..
+            } => self.failure = Some(failed.why.to_string()),
             FromChild::Bench(Event::Backend(lines)) => {
                 self.backend = lines.iter().map(ToString::to_string).collect();
             }

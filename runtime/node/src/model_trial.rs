@@ -1,0 +1,157 @@
+//! Loads models outside a node, so that an update can compare two versions of the program.
+
+use crate::config::{Config, Engine, LlamaSettings, Options, Tuning};
+use driver_engine::bench::{self, NotLoaded};
+use driver_store::served;
+use messages::Label;
+use messages::ports::processes::GpuFault;
+use models::files::home_files;
+use models::kernels::KernelConfig;
+use models::plan::Capacity;
+use models::{BUILTIN, HAS_LLAMA, LlamaConfig, ModelFile, survey};
+use std::collections::BTreeSet;
+
+/// The node is stopped meanwhile, and each sample is read whole.
+const SAMPLES_MAX: usize = 8;
+
+/// What a version can do with a model.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Abilities {
+    /// Whether it has computed the token on a GPU.
+    pub uses_gpu: bool,
+    /// Whether it has loaded the projector.
+    pub sees: bool,
+}
+
+/// A model that stands for all of its kind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sample {
+    /// As `--model` takes it, in any folder.
+    pub reference: String,
+    /// For users.
+    pub name: String,
+    /// The most that this version might do with it.
+    pub at_best: Abilities,
+}
+
+/// This computer's devices, and the settings of a node. It writes only caches in that node's home.
+#[derive(Debug)]
+pub struct ModelTrial {
+    config: Config,
+    settings: LlamaSettings,
+    tuning: Tuning,
+    is_confined: bool,
+    machine: Capacity,
+}
+
+impl ModelTrial {
+    /// Finds and checks the devices. `None` for a node without llama.cpp.
+    ///
+    /// # Errors
+    /// The engine does not start.
+    pub fn new(
+        config: Config,
+        settings: LlamaSettings,
+        options: &Options,
+    ) -> Result<Option<Self>, NotLoaded> {
+        if !HAS_LLAMA || config.engine != Engine::Llama {
+            return Ok(None);
+        }
+        let (command, is_confined) = (&config.engine_command[..], !options.is_unconfined);
+        let machine = Capacity::of_this_machine(command, &settings)
+            .map_err(|why| NotLoaded(why.to_string()))?
+            .within(options.tuning.limits)
+            .checked((command, &settings), &config.home, is_confined);
+        Ok(Some(Self {
+            config,
+            settings,
+            tuning: options.tuning.clone(),
+            is_confined,
+            machine,
+        }))
+    }
+
+    /// The smallest model of each kind that the node offers and that fits, with those that it loads
+    /// at its start first. The built-in one tries the devices, also of a node that only helps.
+    #[must_use]
+    pub fn samples(&self) -> Vec<Sample> {
+        let home = &self.config.home;
+        let served = served::read(home).unwrap_or_default();
+        let served = self.config.models.iter().cloned().chain(served);
+        let downloads = home_files(home).into_iter().filter(|it| it.is_download);
+        let all = (served.map(|it| (it, false)))
+            .chain([(BUILTIN.to_owned(), false)])
+            .chain(downloads.map(|it| (it.path, true)));
+        let mut all = Vec::from_iter(all.filter_map(|(reference, is_on_demand)| {
+            let found = survey(&reference, home).ok()?;
+            let reference = match reference == BUILTIN {
+                true => reference,
+                false => found.reference(),
+            };
+            let model = self.tuned(found.provisional);
+            let fit = self.machine.fit_file(model.clone(), &self.settings);
+            (fit.context > 0).then_some((is_on_demand, reference, model))
+        }));
+        all.sort_by_key(|(is_on_demand, _, model)| (*is_on_demand, model.bytes()));
+        let mut kinds = BTreeSet::new();
+        all.retain(|(_, _, model)| kinds.insert(kind(model)));
+        let sample = |(_, reference, model): (bool, String, ModelFile)| Sample {
+            reference,
+            name: model.name.clone(),
+            at_best: Abilities {
+                sees: model.projector.is_some(),
+                uses_gpu: !self.engine_for(model).gpus.is_empty(),
+            },
+        };
+        all.into_iter().take(SAMPLES_MAX).map(sample).collect()
+    }
+
+    /// Loads a model, which computes a token. As in a node, the processor stands in for a GPU.
+    ///
+    /// # Errors
+    /// It computes on no device.
+    pub fn run(&self, reference: &str) -> Result<Abilities, NotLoaded> {
+        let found = survey(reference, &self.config.home);
+        let found = found.map_err(|why| NotLoaded(why.to_string()))?;
+        let config = self.engine_for(self.tuned(found.provisional));
+        let placed = match bench::load(&config, None) {
+            Err(NotLoaded(why)) if !config.gpus.is_empty() => {
+                let (why, is_lasting) = (Label::truncated(&why), false);
+                bench::load(&config, Some(GpuFault { why, is_lasting }))?
+            }
+            loaded => loaded?,
+        };
+        Ok(Abilities {
+            uses_gpu: placed.layers > 0,
+            sees: placed.sees,
+        })
+    }
+
+    fn tuned(&self, mut model: ModelFile) -> ModelFile {
+        self.tuning.apply(&mut model);
+        model
+    }
+
+    fn engine_for(&self, model: ModelFile) -> LlamaConfig {
+        let cache = self.config.home.join(platform::home::CACHE);
+        let mut config = self.machine.engine_for(model, &self.settings);
+        config
+            .engine_command
+            .clone_from(&self.config.engine_command);
+        config.cache = (!config.gpus.is_empty()).then_some(cache);
+        config.is_confined = self.is_confined;
+        config.kernels = KernelConfig::new(self.tuning.kernels, &self.config.home);
+        config
+    }
+}
+
+/// Models of one kind run the same code in llama.cpp.
+fn kind(model: &ModelFile) -> (String, Option<&'static str>, [bool; 3]) {
+    let header = &model.header;
+    let traits = [model.embeds(), header.reranks(), model.projector.is_some()];
+    (
+        header.architecture.clone(),
+        header.summary.quantization,
+        traits,
+    )
+}
