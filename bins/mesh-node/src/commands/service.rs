@@ -56,6 +56,35 @@ struct Service {
     name: String,
     program: PathBuf,
     home: PathBuf,
+    /// What the user's shell has set for the node. The system's services do not inherit it.
+    #[cfg_attr(
+        all(windows, not(test)),
+        expect(dead_code, reason = "tasks inherit the user's")
+    )]
+    variables: Vec<(String, String)>,
+}
+
+/// Those for downloads, for certificates, and for finding models. Proxies count in either case.
+const VARIABLES: &str = "ALL_PROXY HTTP_PROXY HTTPS_PROXY NO_PROXY SSL_CERT_DIR SSL_CERT_FILE \
+                         HF_ENDPOINT HF_HOME HF_HUB_CACHE HF_TOKEN HF_TOKEN_PATH LLAMA_CACHE \
+                         OLLAMA_MODELS";
+
+fn variables() -> Vec<(String, String)> {
+    let names = VARIABLES.split(' ');
+    let proxies = names.clone().filter(|it| it.ends_with("_PROXY"));
+    let names = names
+        .map(str::to_owned)
+        .chain(proxies.map(str::to_lowercase));
+    let with_value = |name: String| {
+        let value = file::variable(&name)?.into_string().ok()?;
+        Some((name, value))
+    };
+    let all = names
+        .filter_map(with_value)
+        .chain(crate::llama::for_drivers());
+    // A line break would begin another setting of the service.
+    all.filter(|(name, value)| ![name, value].iter().any(|it| it.contains(char::is_control)))
+        .collect()
 }
 
 impl Service {
@@ -85,6 +114,7 @@ impl Service {
             name,
             program,
             home,
+            variables: variables(),
         })
     }
 }
@@ -312,6 +342,14 @@ fn ask(program: &str, words: &[&str]) -> Result<String> {
     }
     let why = String::from_utf8_lossy(&output.stderr);
     bail!("{program} {}: {}", words.join(" "), why.trim())
+}
+
+/// Writes a service's file for its user alone, because a variable may hold a password.
+#[cfg(any(unix, test))]
+fn write_private(path: &Path, text: &str) -> Result<()> {
+    // Otherwise it would keep its permissions.
+    let _ = std::fs::remove_file(path);
+    node::store::create(path, text.as_bytes()).with_context(|| path.display().to_string())
 }
 
 /// A path as text, which the systems' files of services need.

@@ -1,6 +1,6 @@
 //! A launch agent of macOS.
 
-use super::{Service, ask, escaped, text};
+use super::{Service, ask, escaped, text, write_private};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ pub(super) fn enable(service: &Service) -> Result<()> {
     let path = path(service)?;
     let folder = path.parent().context("a folder")?;
     fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
-    fs::write(&path, agent(service)?).with_context(|| path.display().to_string())
+    write_private(&path, &agent(service)?)
 }
 
 pub(super) fn install(service: &Service, _before_login: bool) -> Result<()> {
@@ -95,6 +95,11 @@ fn agent(service: &Service) -> Result<String> {
     let log = log(service);
     let words = [program, "--home", home, "serve", "--log-file", &log];
     let words = words.map(|word| format!("    <string>{}</string>\n", escaped(word)));
+    let variables = service.variables.iter().map(|(name, value)| {
+        let (name, value) = (escaped(name), escaped(value));
+        format!("    <key>{name}</key><string>{value}</string>\n")
+    });
+    let variables = String::from_iter(variables);
     Ok(format!(
         r#"<?xml version="1.0" encoding="UTF-8"?>
 <!DOCTYPE plist PUBLIC "-//Apple//DTD PLIST 1.0//EN" "http://www.apple.com/DTDs/PropertyList-1.0.dtd">
@@ -105,6 +110,9 @@ fn agent(service: &Service) -> Result<String> {
   <key>ProgramArguments</key>
   <array>
 {}  </array>
+  <key>EnvironmentVariables</key>
+  <dict>
+{variables}  </dict>
   <key>RunAtLoad</key>
   <true/>
   <key>KeepAlive</key>
@@ -135,9 +143,11 @@ mod tests {
             name: "mesh-node".to_owned(),
             program: "/Applications/a & b/mesh-node".into(),
             home: "/Volumes/<é>".into(),
+            variables: vec![("HTTPS_PROXY".into(), "a&b".into())],
         };
         let agent = agent(&service).unwrap();
         assert!(agent.contains("<string>/Applications/a &amp; b/mesh-node</string>"));
+        assert!(agent.contains("<key>HTTPS_PROXY</key><string>a&amp;b</string>"));
         assert!(agent.contains("<string>/Volumes/&lt;é&gt;</string>"));
     }
 }

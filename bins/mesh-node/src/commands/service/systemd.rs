@@ -1,6 +1,6 @@
 //! A unit of systemd's manager for the user.
 
-use super::{Service, ask, text};
+use super::{Service, ask, text, write_private};
 use crate::file::{below_home, variable};
 use anyhow::{Context, Result};
 use std::fs;
@@ -25,7 +25,7 @@ pub(super) fn enable(service: &Service) -> Result<()> {
     let folder = path.parent().context("a folder")?;
     fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     let is_new = !path.exists();
-    fs::write(&path, unit(service)?).with_context(|| path.display().to_string())?;
+    write_private(&path, &unit(service)?)?;
     let enabled = control(&["daemon-reload"]).and_then(|_| control(&["enable", &name(service)]));
     if enabled.is_err() && is_new {
         // The file alone would count as an installed service.
@@ -96,6 +96,12 @@ fn unit(service: &Service) -> Result<String> {
     let program = quoted(text(&service.program)?);
     let home = quoted(text(&service.home)?);
     let timeout = service.stop_timeout();
+    // Unlike in a command line, a dollar sign is plain here.
+    let line = |(name, value): &(String, String)| {
+        let setting = quoted(&format!("{name}={value}")).replace("$$", "$");
+        format!("Environment={setting}\n")
+    };
+    let variables = String::from_iter(service.variables.iter().map(line));
     Ok(format!(
         "[Unit]\n\
          Description=mesh-node: pools the models of people who trust each other\n\
@@ -104,6 +110,7 @@ fn unit(service: &Service) -> Result<String> {
          \n\
          [Service]\n\
          ExecStart={program} --home {home} serve\n\
+         {variables}\
          KillMode=mixed\n\
          OOMPolicy=continue\n\
          Restart=on-failure\n\
@@ -147,6 +154,7 @@ mod tests {
             name: "mesh-node".to_owned(),
             program: "/opt/my programs/mesh-node".into(),
             home: home.into(),
+            variables: vec![("HTTPS_PROXY".into(), "http://a:%40$$\"@proxy".into())],
         }
     }
 
@@ -155,6 +163,8 @@ mod tests {
         let unit = |home: &str| super::unit(&service(home));
         let line = r#"ExecStart="/opt/my programs/mesh-node" --home "/srv/é/100 %%$$\"x\\" serve"#;
         let found = unit(r#"/srv/é/100 %$"x\"#).unwrap();
+        assert!(found.lines().any(|it| it == line), "{found}");
+        let line = r#"Environment="HTTPS_PROXY=http://a:%%40$$\"@proxy""#;
         assert!(found.lines().any(|it| it == line), "{found}");
         assert!(unit("/srv/a\nExecStart=/bin/false").is_err());
     }
