@@ -16,9 +16,11 @@ for (const it of [top, `${folder}/home-desk`]) fs.rmSync(it, { recursive: true, 
 fs.mkdirSync(root, { recursive: true });
 
 let latest;
+let held;
 let requests = 0;
-const server = createServer((request, response) => {
+const server = createServer(async (request, response) => {
   requests += 1;
+  await held;
   const file = `${top}/${latest}/${request.url.split("/").at(-1)}`;
   fs.createReadStream(file).pipe(response);
 });
@@ -79,6 +81,7 @@ await inBrowser(async (open, faults) => {
 
   await openComputer(page, "desk");
   await page.getByRole("button", { name: "Only tell me", pressed: true }).waitFor();
+  held = notice.getByText("Checking for updates").waitFor();
   await press(page, "Check for updates");
   await page.getByText("mesh-node is up to date").waitFor();
   await press(page, "Close");
@@ -86,7 +89,7 @@ await inBrowser(async (open, faults) => {
   await release("0.6.1", "/bin/false");
   await press(page, "Check for updates");
   await press(page, "Update");
-  await notice.getByText("does not start on this computer").waitFor();
+  await notice.getByText("it stopped without giving a reason").waitFor();
   await look(page, "update-failed");
   await press(page, "Dismiss");
   await notice.waitFor({ state: "hidden" });
@@ -94,7 +97,18 @@ await inBrowser(async (open, faults) => {
   await release("0.6.2", built);
   await press(page, "Check for updates");
   await notice.getByText("Version 0.6.2 is available").waitFor();
-  await Promise.all([page.waitForEvent("load"), press(page, "Update")]);
+  // The message waits while another view is shown.
+  await go(page, "Chat");
+  await page.getByLabel("Your message").fill("Not sent yet");
+  await go(page, "Computers");
+  await press(page, "Update");
+  await notice.getByText("reloads once nothing is left unsent").waitFor();
+  await go(page, "Chat");
+  assert.equal(await page.getByLabel("Your message").inputValue(), "Not sent yet");
+  await Promise.all([page.waitForEvent("load"), page.getByLabel("Your message").fill("")]);
+  await notice.getByText("mesh-node was updated to version 0.6.2.").waitFor();
+  await press(page, "Dismiss");
+  await openComputer(page, "desk");
   assert.equal(fs.readlinkSync(`${root}/current`), "0.6.2");
   await press(page, "Check for updates");
   await page.getByText("mesh-node is up to date").waitFor();

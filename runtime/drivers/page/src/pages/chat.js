@@ -487,6 +487,11 @@ addEventListener("beforeunload", (event) => {
   const isWaiting = tray.parts.length || tray.recordings.length;
   if ((running && !(keeps && running.view?.is_open)) || isWaiting) event.preventDefault();
 });
+// The page asks this before it reloads by itself.
+addEventListener("beforereload", (event) => {
+  const unsent = [{ text: text.value, parts: tray.parts, recordings: tray.recordings }, ...drafts.values()];
+  if (running || unsent.some((it) => it.text || it.parts?.length || it.recordings?.length)) event.preventDefault();
+});
 
 let isBegun = false;
 

@@ -12,6 +12,7 @@ import { change, node, session, slow } from "./node.js";
 const CHECK_WAIT_MS = 180_000;
 const POLL_MS = 200;
 const DISMISSED = "dismissed-version";
+const UPDATED = "updated-version";
 const MODES = [
   ["install", "Install automatically"],
   ["notify", "Only tell me"],
@@ -62,9 +63,10 @@ const modeButtons = () =>
 function notice({ mode, phase, newer, failure }) {
   const install = () => change("update", { action: "install" });
   if (newer && phase in PROGRESS) {
-    const text = note(`Version ${newer} ${PROGRESS[phase]}`, "");
+    const text = note(`Version ${newer} ${failure ? `is available. ${failure}` : PROGRESS[phase]}`, "");
     return [text, phase === "waiting" && button("Update now", install)];
   }
+  if (phase === "checking") return [note("Checking for updates…", "")];
   if (phase !== "idle") return [];
   if (newer && sessionStorage.getItem(DISMISSED) !== newer) {
     return [
@@ -80,6 +82,20 @@ function notice({ mode, phase, newer, failure }) {
   return [note(question, ""), actions(...modeButtons())];
 }
 
+/** @returns {boolean} Whether a reload would discard nothing that the user has typed or attached. */
+const mayReload = () =>
+  ![...document.querySelectorAll("textarea")].some((it) => it.value) &&
+  !document.querySelector("dialog[open]") &&
+  dispatchEvent(new Event("beforereload", { cancelable: true }));
+
+/** @returns {Element[] | null} */
+function updatedNotice() {
+  const text = `mesh-node was updated to version ${running()}.`;
+  if (loadedWith !== running()) return [note(`${text} This page reloads once nothing is left unsent.`, "")];
+  if (sessionStorage.getItem(UPDATED) !== running() || state()?.newer) return null;
+  return [note(text, ""), actions(button("Dismiss", () => sessionStorage.removeItem(UPDATED)))];
+}
+
 /**
  * Shows the first question, a newer version or its progress above every view.
  * @param {HTMLElement} bar
@@ -87,12 +103,13 @@ function notice({ mode, phase, newer, failure }) {
  */
 export async function showNotice(bar) {
   loadedWith ??= running();
-  // A reload would discard a message that is being written.
-  const isWriting = [...document.querySelectorAll("textarea")].some((it) => it.value);
-  if (loadedWith !== running() && !isWriting) return location.reload();
+  if (loadedWith !== running() && mayReload()) {
+    sessionStorage.setItem(UPDATED, String(running()));
+    return location.reload();
+  }
   await updater.load(null);
   const status = state();
-  fill(bar, status ? notice(status) : []);
+  fill(bar, updatedNotice() ?? (status ? notice(status) : []));
   bar.hidden = !bar.firstChild;
 }
 
