@@ -2,13 +2,15 @@
 # Installs mesh-node for the current user, on Linux or macOS: install.sh [INVITATION]
 #
 # Given an invitation, it also joins that network and starts the service. A release fills in the
-# three values below, so this script accepts only the packages that were published with it.
+# four values below, so this script accepts only the packages that were published with it.
 set -eu
 
 version='@VERSION@'
 url='@URL@'
 # Each line has a package's name, size and SHA-256 hash.
 packages='@PACKAGES@'
+# The installer of the release before, if there is one.
+previous='@PREVIOUS@'
 
 fail() {
   printf 'error: %s\n' "$*" >&2
@@ -45,13 +47,38 @@ sha256() {
   if has sha256sum; then sha256sum; else shasum -a 256; fi | cut -d ' ' -f 1
 }
 
+is_outdated() {
+  installed=$(readlink "$root/current") && [ "$installed" != "$version" ] &&
+    [ "$(printf '%s\n' "$version" "$installed" | sort -t . -k 1,1n -k 2,2n -k 3,3n | tail -n 1)" = \
+      "$installed" ]
+}
+
+# Each platform's package is published when it is ready, which can be hours after the first.
+install_previous() {
+  [ -n "$previous" ] || fail "The package $name has not been published yet. Try again later."
+  echo "The package $name is not ready yet, so the version before it is installed."
+  script=$(download "$previous") || fail "Could not download $previous. Try again later."
+  exec sh -c "$script" install.sh "$@"
+}
+
+# Replaces only what differs: a node may be running from there, and a module may have been added.
+repair() {
+  (cd "$staging/$version" && find . ! -type d) | while IFS= read -r file; do
+    new=$staging/$version/$file old=$root/$version/$file
+    if ! cmp -s "$new" "$old" || { [ -x "$new" ] && [ ! -x "$old" ]; }; then
+      mkdir -p "$(dirname "$old")"
+      mv -f "$new" "$old"
+    fi
+  done
+}
+
 # Downloads and checks the package, and moves it into place only once its program has run.
 unpack() {
   name=mesh-node-$version-$(platform) || exit 1
   entry=$(printf '%s\n' "$packages" | awk -v file="$name.tar.gz" '$1 == file { print $2, $3 }')
-  [ -n "$entry" ] || fail "The package $name has not been published yet. Try again later."
-  size=${entry% *} hash=${entry#* }
   has curl || has wget || fail "Install curl, then try again."
+  [ -n "$entry" ] || install_previous "$@"
+  size=${entry% *} hash=${entry#* }
 
   mkdir -p "$root"
   staging=$(mktemp -d "$root/.install.XXXXXX")
@@ -70,10 +97,13 @@ unpack() {
     fail "Could not unpack the package in $root. Free some disk space, then try again."
   "$staging/$name/mesh-node" --version >/dev/null ||
     fail "The package does not run on this system. Upgrade the system, or build from source."
-  mv "$staging/$name" "$root/$version"
+  mv "$staging/$name" "$staging/$version"
+  # This rename fails if the version is there, also if another installer has just put it there.
+  mv "$staging/$version" "$root/" 2>/dev/null || repair
 }
 
 # Each version has its own folder, because a running node starts its engines from there.
+# shellcheck disable=SC3013 # All shells have `-ef`, and POSIX has it since 2024.
 activate() {
   mkdir -p "$bin"
   cuda=lib/libggml-cuda.so
@@ -88,7 +118,7 @@ activate() {
     echo "That folder is not on your PATH. Add this line to your shell's profile:"
     # shellcheck disable=SC2016 # The user's shell expands it.
     echo '  export PATH="$HOME/.local/bin:$PATH"'
-  elif [ "$found" != "$bin/mesh-node" ]; then
+  elif ! [ "$found" -ef "$bin/mesh-node" ]; then
     echo "The command mesh-node still runs $found. Remove that copy to use this one."
   fi
 }
@@ -116,8 +146,15 @@ main() {
   [ -n "${HOME:-}" ] || fail "Set HOME to your home folder, then try again."
   [ -z "${SUDO_USER:-}" ] || [ "$(id -u)" -ne 0 ] || fail "Run this without sudo."
   root=$HOME/.local/lib/mesh-node bin=$HOME/.local/bin
-  [ -d "$root/$version" ] || unpack
-  activate
+  if is_outdated; then
+    # An older version must not open the newer one's data.
+    "$bin/mesh-node" --version >/dev/null 2>&1 ||
+      fail "Version $installed is installed, but does not run. Use the latest installer to repair it."
+    echo "Version $installed is installed, and stays. This installer has the older $version."
+  else
+    unpack "$@"
+    activate
+  fi
   start "$@"
 }
 

@@ -7,6 +7,9 @@ folder=$1 tag=$2
 secret=$(mktemp)
 trap 'rm -f "$secret"' EXIT
 printf '%s\n' "${RELEASE_SECRET_KEY:?see docs/internals/releasing.md}" >"$secret"
+RELEASE_TAGS=$(gh release list --exclude-drafts --exclude-pre-releases --json tagName \
+  --jq '.[].tagName')
+export RELEASE_TAGS
 python3 -B "$(dirname "$0")/sign.py" "$folder" "${tag#v}" "$secret"
 
 # A draft stays invisible until it has a manifest.

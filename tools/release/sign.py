@@ -3,11 +3,13 @@
     sign.py FOLDER VERSION SECRET_KEY_FILE
 
 RELEASE_URL is the address of the releases, RELEASE_KEY is their public minisign key, and
-RELEASE_NEXT_KEY is the key that may replace it. Run it again when a package is added.
+RELEASE_NEXT_KEY is the key that may replace it. RELEASE_TAGS lists the published releases. Run
+it again when a package is added.
 """
 
 import hashlib
 import json
+import os
 import re
 import subprocess
 import sys
@@ -45,11 +47,22 @@ def packages(folder: Path, version: str) -> dict[str, File]:
     return {name: describe(folder / name) for name in sorted(names)}
 
 
+def previous_installer(url: str, version: str) -> str:
+    def number(text: str) -> list[int]:
+        return [int(it) for it in text.split(".")]
+
+    tags = os.environ.get("RELEASE_TAGS", "").split()
+    versions = [it[1:] for it in tags if re.fullmatch(f"v{VERSION}", it, re.ASCII)]
+    earlier = [it for it in versions if number(it) < number(version)]
+    return f"{url}/download/v{max(earlier, key=number)}/{INSTALLER}" if earlier else ""
+
+
 def installer(url: str, version: str, files: dict[str, File]) -> str:
     archives = {name: it for name, it in files.items() if name.endswith(".tar.gz")}
     lines = [f"{name} {it['size']} {it['sha256']}" for name, it in archives.items()]
     script = Path(__file__).with_name(INSTALLER).read_text()
     script = script.replace("@VERSION@", version).replace("@URL@", f"{url}/download/v{version}")
+    script = script.replace("@PREVIOUS@", previous_installer(url, version))
     return script.replace("@PACKAGES@", "\n".join(lines))
 
 

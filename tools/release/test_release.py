@@ -16,6 +16,7 @@ import tarfile
 import tempfile
 import threading
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -24,6 +25,7 @@ PROGRAM = Path(STRIPPED.name, "mesh-node")
 PLATFORM = f"linux-{os.uname().machine}"
 # Stands in for GitHub's client. It keeps a release's files in the served folder.
 GH = """#!/bin/sh
+[ "$2" != list ] || { ls "${ASSETS%/*}" 2>/dev/null; exit 0; }
 echo "$*" >>"$ASSETS.log"
 case "$2 $4" in
   'view ') [ -d "$ASSETS" ] ;;
@@ -173,6 +175,49 @@ class Release(Fixture):
         self.succeeds(self.install())
         self.assertEqual(Path(f"{self.assets()}.log").read_text().count(first.name), 1)
 
+    def test_late_platform_gets_the_latest_release_that_has_it(self):
+        self.release("0.6.9")
+        for version in ("0.6.10", "0.6.11"):
+            self.release(version, platform="macos-aarch64")
+        self.assertIn("not ready yet", self.succeeds(self.install(version="0.6.11")))
+        self.assertIn("0.6.9", self.node("--version").stdout)
+
+    def test_older_installer_keeps_the_newer_version(self):
+        for version in ("0.6.9", "0.6.10"):
+            self.release(version)
+        self.succeeds(self.install(version="0.6.10"))
+        self.assertIn("stays", self.succeeds(self.install(version="0.6.9")))
+        self.assertEqual(sorted(os.listdir(self.root)), ["0.6.10", "current"])
+        self.assertIn("0.6.10", self.node("--version").stdout)
+
+    def test_damaged_program_is_repaired(self):
+        self.release()
+        self.succeeds(self.install())
+        program, module = self.root / "0.6.0/mesh-node", self.root / "0.6.0/module"
+        module.touch()
+        for damage in (program.unlink, lambda: program.write_text("x"), lambda: program.chmod(0)):
+            damage()
+            self.succeeds(self.install())
+            self.assertIn("0.6.0", self.node("--version").stdout)
+        self.assertTrue(module.exists())
+
+    def test_two_installers_at_once_leave_one_copy(self):
+        self.release()
+        both = threading.Barrier(2, timeout=30)
+        self.server.before_get = lambda path: path.endswith(".gz") and both.wait()
+        with ThreadPoolExecutor() as pool:
+            for it in [pool.submit(self.install) for _ in range(2)]:
+                self.succeeds(it.result())
+        self.assertEqual(sorted(os.listdir(self.root)), ["0.6.0", "current"])
+        self.assertEqual(sorted(os.listdir(self.root / "0.6.0")), ["mesh-node", "release.json"])
+
+    def test_linked_home_is_not_taken_for_another_copy(self):
+        self.release()
+        (self.top / "link").symlink_to(self.home)
+        path = f"{self.home}/.local/bin:{self.user['PATH']}"
+        done = self.install(user={"HOME": str(self.top / "link"), "PATH": path})
+        self.assertNotIn("Remove that copy", self.succeeds(done))
+
     def test_chooses_the_package_of_the_system(self):
         for platform in ("macos-aarch64", "macos-x86_64", "linux-aarch64"):
             self.release(platform=platform)
@@ -253,9 +298,12 @@ class Release(Fixture):
         self.tool("systemctl", SYSTEMCTL)
         self.assertIn("will start automatically", self.succeeds(self.install(invitation)))
         self.release("0.6.1", program=PROGRAM)
+        self.user["HTTPS_PROXY"] = "http://anna:secret@127.0.0.1:9"
         self.succeeds(self.install(version="0.6.1"))
         unit = self.home / ".config/systemd/user/mesh-node.service"
         self.assertIn("/current/mesh-node", unit.read_text())
+        self.assertIn('Environment="HTTPS_PROXY=http://anna:secret@', unit.read_text())
+        self.assertEqual(unit.stat().st_mode & 0o777, 0o600)
         node = (self.home / ".local/share/mesh-node/lock").read_text().strip()
         self.assertEqual(Path(f"/proc/{node}/exe").resolve(), self.root / "0.6.1/mesh-node")
 
