@@ -5,7 +5,9 @@
 # long        the same with 1,000 other seeds
 # variants    on x86: both widths, without VNNI and with it emulated
 # threads     with the sanitizer for data races
+# clang       built as on a Mac, by clang and without OpenMP
 # arm         NEON, under qemu; needs Debian's g++-aarch64-linux-gnu and qemu-user
+# arm-clang   both, as for Apple silicon
 # programs    only builds `measure` and `quantize`, in FOLDER/programs
 set -euo pipefail
 folder=$1
@@ -30,6 +32,7 @@ build() { # build NAME PROGRAM [OPTION...]
 
 # ggml's own code is only compared with, and compiles sooner this way.
 quick=(-DCMAKE_C_FLAGS_RELEASE=-O1 -DCMAKE_CXX_FLAGS_RELEASE=-O1)
+arm=("${quick[@]}" -DCMAKE_SYSTEM_NAME=Linux -DCMAKE_SYSTEM_PROCESSOR=aarch64 -DGGML_NATIVE=OFF)
 # With -O3, instrumenting the unrolled matrix kernel takes many minutes.
 sanitizers="-DOURS=-O1 -g1 -fsanitize=address,undefined -fno-sanitize-recover=all"
 for part in "$@"; do
@@ -54,11 +57,20 @@ for part in "$@"; do
         -DCMAKE_C_FLAGS=-fsanitize=thread -DCMAKE_EXE_LINKER_FLAGS=-fsanitize=thread
       TSAN_OPTIONS=halt_on_error=1 "$folder/threads/check" 0 40
       ;;
+    clang)
+      build clang check "${quick[@]}" -DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++ \
+        -DGGML_OPENMP=OFF
+      "$folder/clang/check" 0 200
+      ;;
     arm)
-      build arm check "${quick[@]}" -DCMAKE_SYSTEM_NAME=Linux -DCMAKE_SYSTEM_PROCESSOR=aarch64 \
-        -DCMAKE_C_COMPILER=aarch64-linux-gnu-gcc -DCMAKE_CXX_COMPILER=aarch64-linux-gnu-g++ \
-        -DGGML_NATIVE=OFF
+      build arm check "${arm[@]}" -DCMAKE_C_COMPILER=aarch64-linux-gnu-gcc \
+        -DCMAKE_CXX_COMPILER=aarch64-linux-gnu-g++
       qemu-aarch64 -L /usr/aarch64-linux-gnu "$folder/arm/check" 0 60
+      ;;
+    arm-clang)
+      build arm-clang check "${arm[@]}" -DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++ \
+        -DCMAKE_{C,CXX,ASM}_COMPILER_TARGET=aarch64-linux-gnu -DGGML_OPENMP=OFF
+      qemu-aarch64 -L /usr/aarch64-linux-gnu "$folder/arm-clang/check" 0 60
       ;;
     programs) build programs all ;;
     *) echo "there is no part $part" && exit 2 ;;

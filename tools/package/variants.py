@@ -8,6 +8,7 @@ import random
 import re
 import shutil
 import struct
+import subprocess
 import sys
 from pathlib import Path
 from typing import Any
@@ -59,7 +60,7 @@ def write_model(file: Path) -> None:
 def scores(program: Path, model: Path, kernels: str) -> tuple[str, list[float]]:
     """The node's status, and how likely the best first tokens of an answer are."""
     node = Node([program], model.with_name("variants"))
-    node.serve(f"--model={model}", f"--kernels={kernels}")
+    node.serve(f"--model={model}", f"--kernels={kernels}", "--gpu-layers=0")
     try:
         body = {"model": model.stem, "max_tokens": 1, "logprobs": True, "top_logprobs": 8}
         messages = [{"role": "user", "content": "The quick brown fox jumps. " * 4}]
@@ -78,19 +79,27 @@ def expected_of(library: Path) -> str:
     return "llama.cpp" if lacks_avx2 else "mesh-node"
 
 
+def backend_score(library: Path) -> int:
+    """Zero if this processor cannot run a variant."""
+    lib = library.parent
+    if sys.platform == "win32":
+        os.add_dll_directory(str(lib.parent))
+    for base in [*lib.glob("libgomp*"), *lib.glob("libggml-base*")]:
+        ctypes.CDLL(str(base))
+    return int(ctypes.CDLL(str(library)).ggml_backend_score())
+
+
 def try_variants(program: Path, folder: Path) -> None:
     """All variants are linked with the kernels. Each one that this processor can run computes with
     them, and agrees with llama.cpp's. The package has no variants afterwards."""
     lib, model = program.with_name("lib"), folder / "k-quants.gguf"
     write_model(model)
-    if sys.platform == "win32":
-        os.add_dll_directory(str(program.parent))
-    for base in [*lib.glob("libgomp*"), *lib.glob("libggml-base*")]:
-        ctypes.CDLL(str(base))
     usable = []
     for library in sorted(lib.glob("*ggml-cpu*")):
         assert b"mesh_kernel_choice" in library.read_bytes(), library.name
-        if ctypes.CDLL(str(library)).ggml_backend_score() > 0:
+        # Windows cannot move or delete a library that this process has loaded.
+        asked = [sys.executable, "-B", __file__, str(library)]
+        if int(subprocess.run(asked, check=True, stdout=subprocess.PIPE).stdout) > 0:
             usable.append(library)
         else:
             print(f"--  {library.name}: this processor cannot run it")
@@ -105,3 +114,7 @@ def try_variants(program: Path, folder: Path) -> None:
         assert max(abs(one - other) for one, other in pairs) < 0.05, (library, ours, theirs)
         print(f"ok  {library.name}: kernels {expected_of(library)}")
         shutil.move(library, folder)
+
+
+if __name__ == "__main__":
+    print(backend_score(Path(sys.argv[1])))

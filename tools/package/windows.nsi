@@ -3,6 +3,7 @@ Target amd64-unicode
 SetCompressor /SOLID lzma
 RequestExecutionLevel user
 !include MUI2.nsh
+!include WinMessages.nsh
 !define PRODUCT mesh-node
 !define KEY "Software\Microsoft\Windows\CurrentVersion\Uninstall\${PRODUCT}"
 Name "${PRODUCT}"
@@ -38,6 +39,16 @@ VIAddVersionKey LegalCopyright "MIT or Apache-2.0"
   RMDir /r "$INSTDIR\updates"
 !macroend
 
+; Removes the folder from the user's PATH, and appends what MORE gives. Other entries keep their
+; %VARIABLES%. The folder goes by the environment, because its name may have an apostrophe.
+!macro SET_PATH MORE
+  StrCpy $0 $INSTDIR
+  System::Call 'kernel32::SetEnvironmentVariable(t "MESH_FOLDER", t r0)'
+  nsExec::ExecToLog `powershell -NoProfile -Command "$$k = [Microsoft.Win32.Registry]::CurrentUser.CreateSubKey('Environment'); $$p = @($$k.GetValue('Path', '', 'DoNotExpandEnvironmentNames') -split ';' | Where-Object { $$_ -and $$_ -ne $$env:MESH_FOLDER }) ${MORE}; $$k.SetValue('Path', ($$p -join ';'), 'ExpandString')"`
+  Pop $0
+  SendMessage ${HWND_BROADCAST} ${WM_SETTINGCHANGE} 0 "STR:Environment" /TIMEOUT=5000
+!macroend
+
 Section
   StrCpy $2 ""
   IfFileExists "$INSTDIR\mesh-node.exe" 0 stopped
@@ -65,7 +76,7 @@ Section
     SetErrorLevel 2
   started:
   ; Commands are found in new terminals.
-  nsExec::ExecToLog `powershell -NoProfile -Command "$$p = [Environment]::GetEnvironmentVariable('Path', 'User'); if (($$p -split ';') -notcontains '$INSTDIR') { [Environment]::SetEnvironmentVariable('Path', (($$p.TrimEnd(';'), '$INSTDIR') -join ';'), 'User') }"`
+  !insertmacro SET_PATH "+ $$env:MESH_FOLDER"
 SectionEnd
 
 Function Start
@@ -84,7 +95,7 @@ FunctionEnd
 
 Section Uninstall
   nsExec::ExecToLog '"$INSTDIR\mesh-node.exe" uninstall --yes'
-  nsExec::ExecToLog `powershell -NoProfile -Command "$$p = [Environment]::GetEnvironmentVariable('Path', 'User'); [Environment]::SetEnvironmentVariable('Path', (($$p -split ';' | Where-Object { $$_ -ne '$INSTDIR' }) -join ';'), 'User')"`
+  !insertmacro SET_PATH ""
   Delete "$SMPROGRAMS\${PRODUCT}.lnk"
   DeleteRegKey HKCU "${KEY}"
   !insertmacro REMOVE_PROGRAM
