@@ -262,8 +262,10 @@ service: bins ## Test the node as a systemd service [root debian12]
 
 servers: chromium ## The guides to proxies and servers, with a rolling restart [root debian12]
 	@.ci/setup service && .ci/setup servers
+	tools/service/caddy.sh "$(TARGET)/caddy"
 	$(call STORY,proxies)
-	python3 -B tools/service/lab.py "$(TARGET)/debug/mesh-node"
+	PATH="$(TARGET)/caddy/bin:$$PATH" $(call STORY,proxies)
+	python3 -B tools/service/lab.py "$(TARGET)/debug/mesh-node" "$(TARGET)/caddy/bin/caddy"
 
 # Parallel tests slow each other down, which hides races that appear on fast machines.
 alone: programs ## The system tests one at a time, and again on busy cores [root linux nextest]
@@ -289,9 +291,9 @@ granite: setup
 TEXT = <(cat examples/{client,ping,queue,serve}.rs docs/ARCHITECTURE.md \
   docs/internals/protocol.md)
 
-kernels: granite ## Our kernels against f64 and llama.cpp's, also for ARM [debian12]
+kernels: granite ## Our kernels against f64 and llama.cpp's, also by clang and for ARM [debian12]
 	@.ci/setup kernels
-	$(KERNELS) long variants threads arm
+	$(KERNELS) long variants threads clang arm arm-clang
 	$(MEASURE) "$(GRANITE)" $(TEXT) f16 perplexity 2048
 	$(MEASURE) "$(MESH_MODELS)/smol.gguf" $(TEXT) q8_0 perplexity 2048
 

@@ -11,9 +11,8 @@ x-worker: &worker
   <<: *node
   command: >-
     serve --drain 2min --join-file /run/secrets/ticket --model ${MODEL:-builtin}
-    --api 127.0.0.1:0 --console 127.0.0.1:0
+    --api 127.0.0.1:0 --console 127.0.0.1:0 --threads ${WORKER_CPUS:-2}
   secrets: [ticket]
-  cpus: ${WORKER_CPUS:-2}
   mem_limit: ${WORKER_MEMORY:-8g}
 
 services:

@@ -21,7 +21,10 @@ const recipe = (language) => GUIDE.split(`\`\`\`${language}\n`)[1].split("```")[
 const PROXIES = {
   caddy(port, adapt) {
     const site = `https://localhost:${port} {\nbind 127.0.0.1\ntls ${certificate} ${secret}`;
-    const config = adapt(recipe("caddyfile")).replace("example.org {", site);
+    let config = adapt(recipe("caddyfile")).replace("example.org {", site);
+    const [, current, debians] = GUIDE.match(/replace `(request_buffers.*?)` with `(.*?)`/);
+    const isDebians = /^v?2\.6\.2/.test(execFileSync("caddy", ["version"], { encoding: "utf8" }));
+    if (isDebians) config = config.replace(current, debians);
     writeFileSync(`${work}/Caddyfile`, `{\nadmin off\nauto_https off\n}\n${config}`);
     return ["run"];
   },

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Runs the commands of docs/guides/servers.md on six hosts, and restarts all six under load.
 
-    tools/service/lab.py PROGRAM
+    tools/service/lab.py PROGRAM CADDY
 
 Each host is a network namespace with a user and a systemd of its own. The hosts share one working
-folder, which stands in for copying files. Needs root, and Debian's systemd, Caddy and Prometheus.
+folder, which stands in for copying files. Needs root, and Debian's systemd and Prometheus.
 """
 
 import http.client
@@ -99,6 +99,7 @@ def make_hosts(program: str) -> dict[str, Host]:
         ip address add 10.114.0.100/24 dev lab
     """)
     shutil.copy(program, "/run/bin/mesh-node")
+    shutil.copy(sys.argv[2], "/run/bin/caddy")
     os.chdir(WORK)
     hosts = {name: Host(number, name) for number, name in enumerate(HOSTS, 1)}
     names = "".join(f"{it.address} {it.name}\n" for it in hosts.values())
@@ -194,7 +195,7 @@ def follow_guide(program: str) -> None:
 
 
 def main() -> None:
-    if len(sys.argv) != 2:
+    if len(sys.argv) != 3:
         sys.exit(__doc__)
     if os.environ.get("INSIDE_LAB"):
         follow_guide(sys.argv[1])
