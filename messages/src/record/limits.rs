@@ -79,6 +79,13 @@ impl SharedKey {
         Name::new(&format!("{name}.{:06x}", digest.short() >> 40))
     }
 
+    /// Whether it has the form of an id, for a key whose digest is unknown.
+    #[must_use]
+    pub fn may_be_id(id: &Name) -> bool {
+        let is_suffix = |it: &str| it.len() == 6 && it.bytes().all(|it| it.is_ascii_hexdigit());
+        (id.rsplit_once('.')).is_some_and(|it| is_suffix(it.1))
+    }
+
     /// Whether this is the id of a network's key, rather than the name of a computer's own.
     #[must_use]
     pub fn is_id(id: &Name, digest: Digest) -> bool {

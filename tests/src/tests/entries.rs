@@ -213,6 +213,21 @@ fn background_key_yields_the_only_slot_and_finishes_its_answer() {
     batch.read_scripted(7, 200);
 }
 
+#[test]
+fn silent_connections_to_the_public_port_leave_room_for_the_owners_apps() {
+    let provider = scripted(&Folder::new(), "0", &[]);
+    let entry = entry_of(&provider, &["prlimit", "--nofile=200"]);
+    let connect = |_| std::net::TcpStream::connect(&entry.public).unwrap();
+    let silent = Vec::from_iter((0..110).map(connect));
+    // The first request may take a place that was set aside earlier.
+    let _first = std::net::TcpStream::connect(&entry.api).unwrap();
+    assert_eq!(entry.answer(7, 4).status, 200);
+    silent[0].set_nonblocking(true).unwrap();
+    silent[0]
+        .peek(&mut [0])
+        .expect_err("none had to time out first");
+}
+
 fn flex() -> String {
     let mut body: Value = serde_json::from_str(&chat(7, 4, false)).unwrap();
     body["service_tier"] = "flex".into();
@@ -242,6 +257,7 @@ fn wait_for_requests(entry: &Node, count: usize) {
 fn an_entry_with_few_open_files_answers_beside_a_batch_and_its_revocation() {
     let provider = scripted(&Folder::new(), "0", &[]);
     let entry = entry_of(&provider, &["prlimit", "--nofile=400"]);
+    out(&entry, &["network", "set", "entry", "on"]);
     let key = new_key(&entry, "batch", &["--kind", "background"]);
     out(&provider, &["pause"]);
     entry.wait_for_model("scripted", false);

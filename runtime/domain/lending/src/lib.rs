@@ -173,10 +173,12 @@ impl Lending {
     fn check_access(&self, account: &Account) -> Result<(), Denial> {
         match account {
             Account::Person(_) | Account::Guests if self.is_held() => Err(Denial::Paused),
-            Account::Key(_) if self.is_revoked(account) => match self.network_wide.lacks_keys() {
-                true => Err(Denial::Unavailable),
-                false => Err(Denial::KeyRevoked),
-            },
+            Account::Key(name) if self.is_revoked(account) => {
+                match messages::SharedKey::may_be_id(name) && self.network_wide.lacks_keys() {
+                    true => Err(Denial::Unavailable),
+                    false => Err(Denial::KeyRevoked),
+                }
+            }
             Account::Person(_)
             | Account::Guests
             | Account::Key(_)

@@ -181,6 +181,11 @@ pub(crate) async fn run(
         Some(_) | None => (limits.client_connections, Some(&gate.connections)),
     };
     let places = all.map_or_else(|| Arc::new(Semaphore::new(most)), Arc::clone);
+    // Strangers can open connections, so the last ones are for the owner's own apps.
+    let own_most = match side {
+        None | Some(Side::Guests | Side::Phone) => limits.connections.min(most - most / 8),
+        Some(_) => limits.connections,
+    };
     let accept = async || {
         (
             Arc::clone(&places).acquire_owned().await,
@@ -197,7 +202,7 @@ pub(crate) async fn run(
             biased;
             _ = stopping.wait_for(|stop| *stop) => break,
             Some(_) = open.join_next() => continue,
-            accepted = accept(), if open.len() < limits.connections => accepted,
+            accepted = accept(), if open.len() < own_most => accepted,
         };
         match accepted {
             Ok((_, SocketAddr::V4(client)))

@@ -80,8 +80,9 @@ struct Open {
     started: Mono,
     accepted: Option<Mono>,
     first_text: Option<Mono>,
-    /// When it last got a provider or text, if it is a background request.
+    /// When it last got a provider, progress or text, if it is a background request.
     advanced: Option<Mono>,
+    max_tokens: Option<u32>,
     /// The helpers that its client was told of.
     helpers: Vec<NodeId>,
     _awake: Awake,
@@ -174,6 +175,7 @@ impl Gate {
                 started: self.port.now().mono,
                 accepted: None,
                 first_text: None,
+                max_tokens: seed.max_tokens,
                 advanced: seed.options.scope.is_background.then_some(Mono(0)),
                 helpers: Vec::new(),
                 _awake: stay_awake(),
@@ -349,7 +351,7 @@ impl Gate {
             self.port.directory().names().node(provider),
         );
         open.advanced = open.advanced.and(Some(now));
-        (self.front.metrics()).taken_by(&mut open.measured, &name, now);
+        (self.front.metrics()).taken_by(&mut open.measured, &name);
         open.line.add_computer(name);
     }
 
@@ -426,6 +428,9 @@ impl Gate {
     }
 
     fn interim(&self, id: RequestId, interim: Interim) {
+        if let Some(open) = self.calls.locked().get_mut(&id) {
+            open.advanced = open.advanced.map(|_| self.port.now().mono);
+        }
         if let Some(queue) = self.queue(id) {
             queue.interim(interim);
             self.port.tell(Message::Proxy(id, Input::Taken));
@@ -467,7 +472,11 @@ impl Gate {
         } else {
             // Nobody has counted the answer, and a client that hangs up must not get it free.
             let by_length = request.queue.taken().div_ceil(BYTES_PER_TOKEN);
-            (request.prompt_tokens.into(), by_length.max(request.pieces))
+            let most = request.max_tokens.map_or(u64::MAX, u64::from);
+            (
+                request.prompt_tokens.into(),
+                by_length.max(request.pieces).min(most),
+            )
         };
         let used = Used {
             requests: 0,
@@ -484,7 +493,10 @@ impl Gate {
             request.line.cached = ending.usage.cached;
         }
         let reason = error.as_ref().map(|it| it.reason.unwrap_or(it.code));
-        (self.front.metrics()).left(&request.measured, reason, answer, now.mono);
+        // A background request may have been suspended.
+        let writing = request.first_text.filter(|_| request.advanced.is_none());
+        let writing = writing.map(|since| now.mono.since(since));
+        (self.front.metrics()).left(&request.measured, reason, answer, writing);
         if !request.tab.is_passage {
             let ending = if last.is_some() {
                 "finished"

@@ -57,8 +57,8 @@ pub(crate) struct Measured {
     is_answer: bool,
     /// The model that serves it, once there is one.
     model: Option<String>,
-    /// The computer that has it now, and since when.
-    provider: Option<(Labels, Mono)>,
+    /// The computer that has it now.
+    provider: Option<Labels>,
     has_moved: bool,
 }
 
@@ -104,7 +104,7 @@ impl Metrics {
         self.first_text
             .get_or_create(&request.labels())
             .observe(took);
-        if let Some((computer, _)) = &request.provider {
+        if let Some(computer) = &request.provider {
             self.providers
                 .first_text
                 .get_or_create(computer)
@@ -112,24 +112,33 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn taken_by(&self, request: &mut Measured, computer: &str, now: Mono) {
+    pub(crate) fn taken_by(&self, request: &mut Measured, computer: &str) {
         let computer = self.providers.labels(computer);
         self.providers.requests.get_or_create(&computer).inc();
-        if let Some((earlier, _)) = request.provider.replace((computer, now)) {
+        if let Some(earlier) = request.provider.replace(computer) {
             self.providers.moves.get_or_create(&earlier).inc();
             request.has_moved = true;
         }
     }
 
-    /// A request has left its last provider, with so many tokens or for the reason of an error.
-    pub(crate) fn left(&self, request: &Measured, error: Option<&str>, tokens: u64, now: Mono) {
-        let (computer, since) = request.provider.clone().unzip();
-        let mut labels = computer.unwrap_or_else(|| self.providers.labels(""));
+    /// A request has left its last provider, for the reason of an error, or with so many tokens.
+    /// `writing` is the time since the first of them.
+    pub(crate) fn left(
+        &self,
+        request: &Measured,
+        error: Option<&str>,
+        tokens: u64,
+        writing: Option<Micros>,
+    ) {
+        let mut labels = request
+            .provider
+            .clone()
+            .unwrap_or_else(|| self.providers.labels(""));
         if let Some(reason) = error {
             labels.push(("reason", reason.to_owned()));
             self.providers.errors.get_or_create(&labels).inc();
-        } else if let Some(since) = since.filter(|_| tokens > 0 && !request.has_moved) {
-            let each = seconds(Micros(now.since(since).0 / tokens));
+        } else if let Some(time) = writing.filter(|_| tokens > 1 && !request.has_moved) {
+            let each = seconds(Micros(time.0 / (tokens - 1)));
             self.providers.pace.get_or_create(&labels).observe(each);
         }
     }

@@ -31,8 +31,9 @@ pub(super) fn advice(why: &DialError, own: Own, snapshot: &Snapshot) -> Option<&
             Some("Check that it is on, and running mesh-node. Then run `mesh-node doctor` there.")
         }
         Some(Mapping::Unanswered) | None => (!own.searches).then_some(
-            "If it is on, its address may have changed, as with a new router. Choose \"Look for my \
-             computers\" on the page, or run `mesh-node network set local-search on`.",
+            "Check that it is on, and running mesh-node. If it is, its address may have changed: \
+             choose \"Look for my computers\" on the page, or run `mesh-node network set \
+             local-search on`.",
         ),
     }
 }

@@ -52,7 +52,7 @@ impl Providers {
             help,
             self.first_text.clone(),
         );
-        let help = "An answer's time on its only computer, divided by its tokens";
+        let help = "An answer's time for each token after the first, if it has not moved";
         registry.register("mesh_provider_token_seconds", help, self.pace.clone());
         let (up, names) = (Gauges::default(), snapshot.names());
         for (_, fact) in snapshot.networks() {
