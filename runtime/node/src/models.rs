@@ -32,7 +32,7 @@ impl Models {
         }
         let most = |gpu| machine.limit_on(std::slice::from_ref(gpu), settings);
         let vram = machine.gpus().map(|gpu| gpu.total.min(most(gpu))).sum();
-        let served = served::read(home).unwrap_or_else(|error| {
+        let served = read_served(home).unwrap_or_else(|error| {
             tracing::warn!("{}: {error}", home.join(platform::home::SERVED).display());
             Vec::new()
         });
@@ -51,6 +51,19 @@ impl Models {
         let hub = options.hub.endpoint().to_owned();
         Ok(Self { engines, hub, vram })
     }
+}
+
+/// Migrates whole paths into the home, at once: what proves them is only a cache.
+fn read_served(home: &Path) -> io::Result<Vec<String>> {
+    let stored = served::read(home)?;
+    let current = |it: &String| models::files::after_move(it, home).unwrap_or_else(|| it.clone());
+    let current = Vec::from_iter(stored.iter().map(current));
+    if current != stored
+        && let Err(error) = served::update(home, &stored, &current)
+    {
+        tracing::warn!("could not save the list of served models: {error}");
+    }
+    Ok(current)
 }
 
 /// The file `served` of this home.

@@ -24,8 +24,15 @@ struct Progress {
 impl Progress {
     fn of(name: &str, snapshot: &Snapshot) -> Self {
         let is_it = |other: &str| is_spelling_of(name, other.split('@').next().unwrap_or(other));
+        // A second file of a model is loaded under the first one's name.
+        let same = snapshot.models().filter(|it| is_it(&it.name));
+        let same = Vec::from_iter(same.map(|it| it.model));
+        let is_alias = |other: &str| {
+            (snapshot.models()).any(|it| *it.name == *other && same.contains(&it.model))
+        };
         let files = snapshot.devices().flat_map(|(id, _)| snapshot.files(id));
-        let (own, others): (Vec<_>, Vec<_>) = files.partition(|it| is_it(&it.name));
+        let (own, others): (Vec<_>, Vec<_>) =
+            files.partition(|it| is_it(&it.name) || is_alias(&it.name));
         let is = |state| own.iter().any(|it| it.state == state);
         let is_loading = is(ModelState::Loading);
         let watched = own.iter().chain(others.iter().filter(|_| is_loading));
@@ -39,10 +46,13 @@ impl Progress {
 
 /// Returns once clients can use a model that is being loaded.
 pub fn wait_until_loaded(node: &Node, model: &str) -> Result<(), Error> {
+    let given = models::files::named(model).map(|(name, _)| name.to_owned());
     let find_name = || {
         Ok::<_, Error>(match node.ask_library(Request::Find(model.to_owned()))? {
             Some(Ok(Reply::Found { name, .. })) => name,
-            Some(_) | None => model_name(&model.replace('\\', "/")),
+            Some(_) | None => {
+                (given.clone()).unwrap_or_else(|| model_name(&model.replace('\\', "/")))
+            }
         })
     };
     let mut name = find_name()?;

@@ -43,16 +43,10 @@ fn with_path(line: &str, change: impl Fn(&Path) -> Option<PathBuf>) -> String {
     change(Path::new(path)).map_or_else(|| line.to_owned(), |it| format!("{name}{}", it.display()))
 }
 
-/// Where a stored path of the home's `models` is now, also one from before the home was moved.
+/// Where a stored path of the home's `models` is now.
 fn located(home: &Path, stored: &Path) -> Option<PathBuf> {
-    let home = absolute(home).ok()?;
-    if stored.is_relative() {
-        return (stored.parent()?.starts_with(MODELS)).then(|| home.join(stored));
-    }
-    let folders = stored.ancestors().filter(|it| it.ends_with(MODELS));
-    let mut moved =
-        folders.filter_map(|it| Some(home.join(stored.strip_prefix(it.parent()?).ok()?)));
-    moved.find(|it| it.is_file() && !stored.exists())
+    let is_in_models = stored.parent()?.starts_with(MODELS);
+    Some(absolute(home).ok()?.join(stored)).filter(|_| is_in_models)
 }
 
 /// Applies the change from one list to the next. Lines that a user has edited meanwhile stay.
@@ -106,9 +100,6 @@ mod tests {
         update(&old, &[], &lines(&old)).unwrap();
         assert!(!fs::read_to_string(old.join(NAME)).unwrap().contains("old"));
         fs::rename(&old, &new).unwrap();
-        assert_eq!(read(&new).unwrap(), lines(&new));
-        // Stored files have whole paths too.
-        fs::write(new.join(NAME), lines(&old).join("\n")).unwrap();
         assert_eq!(read(&new).unwrap(), lines(&new));
         fs::remove_dir_all(root).unwrap();
     }

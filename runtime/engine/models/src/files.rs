@@ -5,7 +5,7 @@ use crate::ipc::protocol::Purpose;
 use crate::plan::{CacheChoice, Speculation};
 use digests::Digests;
 use draft::Draft;
-use find::{model_name, named, parts_of};
+use find::{model_name, parts_of};
 use messages::limits::REASON_BYTES_MAX;
 use messages::placer::PlacedFor;
 use messages::preset::Preset;
@@ -38,7 +38,7 @@ pub use companions::{is_companion, is_draft, is_mtp_file};
 pub use draft::is_named_after;
 pub use error::FileError;
 pub use find::{at_main_revision, downloads_folder, home_files};
-pub use find::{downloads, in_home, locate, real_path, repo_of};
+pub use find::{downloads, in_home, locate, named, real_path, repo_of};
 pub use ollama::with_advice_for_ollama;
 pub use ollama::{Modelfile, OllamaManifest};
 pub use open::{OpenFiles, Overwritten};
@@ -230,6 +230,21 @@ fn find_named(reference: &str, home: &Path) -> Result<(String, PathBuf), String>
     let named = named(reference).filter(|_| !Path::new(reference).is_file());
     let name = named.map_or_else(|| model_name(&path), |(name, _)| name.to_owned());
     Ok((name, path))
+}
+
+/// A stored reference with its new path, if it names a file of `models` by where the home was before
+/// it was moved. The name alone proves nothing: the file may be on a disk that is unplugged.
+#[must_use]
+pub fn after_move(reference: &str, home: &Path) -> Option<String> {
+    let stored = named(reference).map_or(reference, |(_, path)| path);
+    let (name, stored) = (reference.strip_suffix(stored)?, Path::new(stored));
+    let folders = stored
+        .ancestors()
+        .filter(|it| it.ends_with(platform::home::MODELS));
+    let mut ends = folders.filter_map(|it| stored.strip_prefix(it.parent()?).ok());
+    let home = std::path::absolute(home).ok()?;
+    let end = ends.find(|end| Digests::of(&home).has_moved(&home.join(end), stored))?;
+    (!stored.exists()).then(|| format!("{name}{}", home.join(end).display()))
 }
 
 /// The display name for a reference, or `None` if no such file exists.

@@ -82,6 +82,19 @@ impl Digests {
         (known.stamp == stamp).then_some(known.digest)
     }
 
+    /// Whether this file was hashed as `before`. Rows have real paths, and that one may not be.
+    pub(super) fn has_moved(&self, path: &Path, before: &Path) -> bool {
+        let Ok(now) = Stamp::of(path) else {
+            return false;
+        };
+        let real = before.ancestors().find_map(|it| {
+            let rest = before.strip_prefix(it).ok()?;
+            Some(files::whole(it).ok()?.join(rest))
+        });
+        let row = self.rows.iter().find(|it| Some(&it.path) == real.as_ref());
+        row.is_some_and(|it| (it.stamp.length, it.stamp.modified) == (now.length, now.modified))
+    }
+
     /// Returns the cached digest, or computes it with `read` and caches it.
     pub(super) fn get(
         &mut self,

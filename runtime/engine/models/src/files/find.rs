@@ -147,7 +147,8 @@ const DEPTH_MAX: u32 = 4;
 pub(super) const ENTRIES_MAX: usize = 10_000;
 
 /// Splits `NAME=PATH`.
-pub(super) fn named(reference: &str) -> Option<(&str, &str)> {
+#[must_use]
+pub fn named(reference: &str) -> Option<(&str, &str)> {
     let named = reference.split_once('=');
     named.filter(|(name, path)| is_name(name) && Path::new(path).is_absolute())
 }

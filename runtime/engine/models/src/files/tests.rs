@@ -466,3 +466,21 @@ fn combines_file_defaults_with_ollama_modelfile() {
         );
     }
 }
+
+#[test]
+fn a_stored_path_follows_its_home_but_takes_no_namesake() {
+    let top = Home::new("moved");
+    let [old, new, usb] = ["old", "new", "usb"].map(|it| top.0.join(it));
+    let path = |folder: &Path, name| folder.join("models").join(name).display().to_string();
+    for (folder, name, content) in [(&old, "a", "1"), (&old, "b", "22"), (&usb, "b", "333")] {
+        fs::create_dir_all(folder.join("models")).unwrap();
+        fs::write(path(folder, name), content).unwrap();
+        super::remember_digest(Path::new(&path(folder, name)), Digest([1; 32]), &old).unwrap();
+    }
+    fs::rename(&old, &new).unwrap();
+    fs::remove_dir_all(&usb).unwrap();
+    let moved = super::after_move(&format!("mine={}", path(&old, "a")), &new);
+    assert_eq!(moved, Some(format!("mine={}", path(&new, "a"))));
+    assert_eq!(super::after_move(&path(&usb, "b"), &new), None);
+    assert_eq!(super::after_move(&path(&new, "a"), &new), None);
+}
