@@ -130,8 +130,22 @@ pub(crate) fn unload(inventory: &mut Inventory, references: &[String]) {
     (inventory.failed).retain(|failed| !references.contains(&failed.reference));
 }
 
-/// Removes models whose files have changed.
+/// Removes models whose files have changed. A served file that is gone stays, unless it would keep
+/// a network's copy open to all.
 pub(crate) fn prune(inventory: &mut Inventory, changed: &[String]) {
-    (inventory.entries)
-        .retain(|it| !(it.follows_its_file() && changed.contains(&it.file.reference)));
+    let before = inventory.clone();
+    let goes = |it: &mut Entry| {
+        changed.contains(&it.file.reference)
+            && (it.follows_its_file() || before.has_placed(it.file.id))
+    };
+    let gone = inventory.entries.extract_if(.., goes);
+    let failed = gone
+        .filter(|it| !it.follows_its_file())
+        .map(|it| FailedModel {
+            reference: it.file.reference,
+            name: it.file.name,
+            why: "its file is missing".to_owned(),
+            line: it.line,
+        });
+    inventory.failed.extend(failed);
 }

@@ -45,7 +45,7 @@ mod tests;
 use kernel::{Ctx, Deadline, Entropy, Failure, Machine, Outbox, Signal, View};
 use messages::library::Inventory;
 use messages::observer::{self, Fact, FactKey};
-use messages::placer::{CopyId, Folder, Input, Listing, Order, PlacementFact, Seed};
+use messages::placer::{Content, CopyId, Folder, Input, Listing, Order, PlacementFact, Seed};
 use messages::ports::fetcher;
 use messages::{
     Address, Follower, Message, Micros, Mono, NetworkId, Now, Token, downloader, gossip_store,
@@ -131,12 +131,23 @@ impl Placer {
         }
     }
 
-    /// Asks the library to rescan unless it has exactly the placed copies that are on disk.
+    /// Asks the library to rescan unless it has exactly the placed copies that are on disk, and
+    /// knows what has become of them and of the user's files beside them.
     fn sync_library(&self, out: &mut Outbox) {
         let files = self.inventory.iter().flat_map(Inventory::files);
         let listed = BTreeSet::from_iter(files.filter_map(|it| CopyId::folder_of(&it.path)));
         let complete = self.disk.folders.iter().filter(|it| it.is_complete);
-        if listed != complete.map(|it| &*it.name).collect() {
+        let is_outdated = |inventory: &Inventory| {
+            let mut entries = inventory.entries.iter();
+            entries.any(|it| match self.disk.files.get(&it.file.path) {
+                Some(Content::Missing) => inventory.has_placed(it.file.id),
+                Some(content) => it.is_placed() && *content != Content::Model(it.file.id),
+                None => false,
+            })
+        };
+        if listed != complete.map(|it| &*it.name).collect()
+            || self.inventory.iter().any(is_outdated)
+        {
             out.tell(Message::Library(library::Input::Rescan));
         }
     }

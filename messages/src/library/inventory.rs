@@ -136,6 +136,12 @@ impl Inventory {
         copies.clone().next().is_some() && copies.all(|entry| entry.is_unloaded)
     }
 
+    /// Whether this node keeps a copy of a model for a network.
+    #[must_use]
+    pub fn has_placed(&self, id: ModelId) -> bool {
+        (self.entries.iter()).any(|it| it.file.id == id && it.is_placed())
+    }
+
     #[must_use]
     pub fn placed_for(&self, id: ModelId) -> PlacedFor {
         PlacedFor::of(self.files().filter(|it| it.id == id).map(|it| &*it.path))

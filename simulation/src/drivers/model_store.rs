@@ -186,10 +186,13 @@ impl ModelStore {
 
 fn scan(files: &Files, in_force: &Inventory) -> Outcome {
     let in_home = files.models.keys().filter(|path| path.starts_with(MODELS));
-    let changed = (in_force.files()).filter(|it| files.inspect(&it.reference).as_ref() != Ok(it));
+    let changed = in_force.entries.iter().filter(|it| {
+        let found = files.inspect(&it.file.reference).ok();
+        found.is_none_or(|found| found != it.file && it.follows_its_file())
+    });
     Outcome::Scanned {
         files: in_home.map(|path| home_file(path)).collect(),
-        changed: changed.map(|file| file.reference.clone()).collect(),
+        changed: changed.map(|it| it.file.reference.clone()).collect(),
     }
 }
 

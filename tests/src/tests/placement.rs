@@ -154,6 +154,52 @@ fn a_copy_belongs_to_its_network_until_it_is_pulled() {
     until("it is his to share", || ask(&friend) == 200);
 }
 
+fn placed_file(node: &Node) -> std::path::PathBuf {
+    let first = |path| fs::read_dir(path).unwrap().next().unwrap().unwrap().path();
+    first(first(node.home.path().join("models/hub/_placed")))
+}
+
+/// Has the placer look at its disk, which it otherwise does once a minute.
+fn change_inventory(node: &Node) {
+    out(node, &["models", "load", "builtin", "--wait"]);
+}
+
+#[test]
+fn a_copy_stays_its_networks_behind_a_link_and_beside_a_deleted_file() {
+    let (_owner, ben) = with_copy(&file("smol.gguf"));
+    let friend = Node::serve(&Folder::new(), &["--join", &ticket(&ben)]);
+    friend.wait_for_peers(1);
+    let lists = |node: &Node| crate::get(&node.api, "/v1/models").text().contains("smol");
+    let folder = Folder::new();
+    let [link, own] = ["link.gguf", "own.gguf"].map(|it| folder.path().join(it));
+    std::os::unix::fs::symlink(placed_file(&ben), &link).unwrap();
+    out(&ben, &["models", "load", link.to_str().unwrap(), "--wait"]);
+    let status = json_of(&ben, &["status"]).to_string();
+    assert!(status.contains("link") && !lists(&friend), "{status}");
+
+    fs::copy(file("smol.gguf"), &own).unwrap();
+    let named = format!("mine={}", own.display());
+    out(&ben, &["models", "load", &named, "--wait"]);
+    until("his own file is his to share", || lists(&friend));
+    fs::remove_file(own).unwrap();
+    change_inventory(&ben);
+    until("only the network's is left", || !lists(&friend));
+}
+
+#[test]
+fn a_copy_that_is_overwritten_neither_counts_nor_answers() {
+    let (owner, ben) = with_copy(&file("smol.gguf"));
+    let copy = fs::File::options().write(true).open(placed_file(&ben));
+    copy.unwrap()
+        .write_all_at(&[0x55; 4_096], 80 << 20)
+        .unwrap();
+    change_inventory(&ben);
+    wait_for_copies(&owner, 1, &ben.id);
+    let path = placed_file(&ben).display().to_string();
+    let load = ["models", "load", &path, "--wait"];
+    refused_with(&ben, &load, "not the model that its network has placed");
+}
+
 #[test]
 fn the_status_follows_a_pause_and_leaving_deletes_a_loaded_copy() {
     let (owner, mut other) = with_copy(&file("smol.gguf"));

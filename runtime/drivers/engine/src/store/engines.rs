@@ -11,7 +11,7 @@ use messages::library::{Entry, Inventory};
 use messages::ports::model_store::{Outcome, Purpose, Rejection};
 use messages::scheduler::{Input, Order};
 use messages::{DeviceId, Message, Micros, ModelId};
-use models::files::{SpeakerModel, Stamp};
+use models::files::{FileError, SpeakerModel, Stamp};
 use models::kernels::KernelConfig;
 use models::plan::{Capacity, Found, LlamaSettings, PlanError, Tuner, engines, helpers_of};
 use models::{Checked, LlamaConfig, ModelFile, read_group};
@@ -200,25 +200,24 @@ impl Engines {
         }
     }
 
-    /// The references of the entries that follow their files, which were changed or deleted. The
-    /// files of served models are not looked at: one may be on a disk that hangs.
+    /// The references of the entries that follow their files, which were changed or deleted, and of
+    /// deleted files beside a placed copy. The files of other served models are not looked at: one
+    /// may be on a disk that hangs.
     pub(super) fn changed(&self) -> Vec<String> {
         let mut files = {
             let planned = self.planned.locked();
-            let follows = |it: &String| {
-                planned
-                    .inventory
-                    .entry(it)
-                    .is_some_and(Entry::follows_its_file)
-            };
-            let files = planned
-                .files
-                .iter()
-                .filter(|(reference, _)| follows(reference));
-            Vec::from_iter(files.map(|(reference, model)| (reference.clone(), model.clone())))
+            let (inventory, files) = (&planned.inventory, &planned.files);
+            let entries = inventory.entries.iter();
+            let entries =
+                entries.filter(|it| it.follows_its_file() || inventory.has_placed(it.file.id));
+            let with_file = |it: &Entry| Some((it.clone(), files.get(&it.file.reference)?.clone()));
+            Vec::from_iter(entries.filter_map(with_file))
         };
-        files.retain(|(_, model)| model.unchanged().is_err());
-        files.into_iter().map(|(reference, _)| reference).collect()
+        files.retain(|(entry, model)| match model.unchanged() {
+            Ok(()) => false,
+            Err(why) => entry.follows_its_file() || matches!(why, FileError::Missing(..)),
+        });
+        files.into_iter().map(|(it, _)| it.file.reference).collect()
     }
 
     /// The new stamps of each entry whose files exist, but have changed. A disk may hang.

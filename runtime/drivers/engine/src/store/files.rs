@@ -3,6 +3,7 @@
 use host::Locked;
 use messages::library::{Entry, FailedModel, Inventory, ModelInfo};
 use messages::limits::MODELS_MAX;
+use messages::placer::CopyId;
 use models::files::{at_main_revision, downloads_folder, home_files};
 use models::{BUILTIN, Checked, ModelFile, Surveyed, real_path, repo_of, survey};
 use std::collections::{BTreeMap, VecDeque};
@@ -126,12 +127,19 @@ impl Files {
             BUILTIN => BUILTIN.to_owned(),
             _ => found.reference(),
         };
-        let path = real_path(found.path());
+        // A link to a network's copy is no file of the user's own.
+        let target = platform::files::whole(found.path()).ok();
+        let target = target.filter(|it| it.to_str().and_then(CopyId::folder_of).is_some());
+        let path = target.unwrap_or_else(|| real_path(found.path()));
         let hub = platform::files::whole(&downloads_folder(&self.home));
         let model = match digest {
             Some(progress) => found.digest(&self.home, progress)?,
             None => found.provisional,
         };
+        let folder = path.to_str().and_then(CopyId::folder_of);
+        if digest.is_some() && folder.is_some_and(|it| !it.ends_with(&model.id().to_string())) {
+            return Err("it is not the model that its network has placed there".to_owned());
+        }
         let info = ModelInfo {
             reference,
             name: model.name.clone(),
