@@ -9,6 +9,7 @@ use bytes::Bytes;
 use ed25519_dalek::SigningKey;
 use kernel::Entropy;
 use membership::{BY_CONTROLLER_MAX, ISSUED_MAX, Issued, OfController, Revocations};
+use messages::Replacement;
 use messages::limits::GRANT_NAME_BYTES_MAX;
 use messages::ports::control::TicketRow;
 use messages::roster::Seed;
@@ -254,13 +255,25 @@ impl Tickets {
         all.filter_map(|(ticket, issued)| Some((*ticket, Mark::of(&issued.name).origin()?)))
     }
 
-    /// The tickets to revoke so that a successor and its guest's ticket end together.
+    /// The tickets to revoke so that a successor and its guest's ticket end together, and a void
+    /// replacement takes its holder's guests along.
     pub(crate) fn to_revoke(&self, revoked: &Revocations) -> Vec<TicketKey> {
         let other = |(ticket, origin): (TicketKey, Origin)| {
             let guest = revoked.contains(&ticket) && !revoked.ends(&origin);
             ended_with(revoked, ticket, &origin).chain(guest.then_some(origin.guest))
         };
-        self.successors().flat_map(other).collect()
+        let is_void = |(ticket, issued): &(&TicketKey, &Issued)| {
+            let mut replaced = Replacement::in_name(&issued.name)
+                .predecessors
+                .into_vec()
+                .into_iter();
+            issued.right.is_none()
+                && !revoked.contains(ticket)
+                && replaced.any(|it| revoked.contains(&it.key()))
+        };
+        let void = self.0.iter().filter(is_void);
+        let void = void.flat_map(|(ticket, _)| [*ticket, ticket.of_guests()]);
+        self.successors().flat_map(other).chain(void).collect()
     }
 
     /// The tickets for the person whom `key` stands for.

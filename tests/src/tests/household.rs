@@ -2,8 +2,8 @@
 
 use super::{build_lan, in_own_network};
 use crate::{
-    CHAT, Folder, Node, Reply, chat, get, json_of, out, post, refused_with, request_with, scripted,
-    until,
+    CHAT, Folder, Node, Reply, chat, get, json_of, out, post, refused_with, request_with, run,
+    scripted, until,
 };
 use messages::Address;
 use serde_json::{Value, json};
@@ -766,7 +766,11 @@ fn a_removed_computer_cannot_return_by_the_link_that_it_had_before() {
 }
 
 fn cannot_return(owner: &Node, removed: &Node, link: &str) {
-    refused_with(removed, &["join", link], "removed from the network");
+    // It refuses the link itself if it has heard of that revocation too.
+    let joined = run(removed, &["join", link]);
+    let why = String::from_utf8_lossy(&joined.stderr);
+    let is_refused = why.contains("removed from the network") || why.contains("was revoked");
+    assert!(!joined.status.success() && is_refused, "{why}");
     assert_ne!(ask(removed).status, 200);
     assert!(
         !json_of(owner, &["members"])
@@ -896,29 +900,76 @@ fn a_guest_who_is_away_with_a_code_goes_when_another_owner_removes_his_host() {
     }
 }
 
-#[test]
-fn an_owner_who_missed_a_removal_does_not_undo_it() {
-    let mut anna = anna();
-    let bens = link(&anna, "ben");
-    let (mut mac, mut pc) = (joined("mac", &bens), joined("pc", &bens));
-    let mut kim = joined("desk", &link(&anna, "kim"));
+/// Like a power cut, but all that it knows is stored.
+fn switch_off(node: &mut Node) -> impl FnOnce() -> Node + use<> {
+    let address = node.status()["networks"][0]["addrs"][0].take();
+    out(&*node, &["stop"]);
+    assert!(node.wait());
+    let home = node.home.clone();
+    move || Node::serve(&home, &["--listen", address.as_str().unwrap()])
+}
+
+/// Anna and Kim own a network, in which two computers of Ben share a link.
+fn two_owners() -> [Node; 4] {
+    let anna = anna();
+    let kim = joined("desk", &link(&anna, "kim"));
     out(&anna, &["co-owner", "kim/desk", "--yes"]);
+    let bens = link(&anna, "ben");
+    let (mac, pc) = (joined("mac", &bens), joined("pc", &bens));
     wait_for_role(&kim, "ben/mac", "controller");
     wait_for_role(&kim, "ben/pc", "controller");
-    let (start_mac, start_kim) = (power_cut(&mut mac), power_cut(&mut kim));
-    let start_pc = power_cut(&mut pc);
-    let pcs = json_of(&anna, &["remove", "ben/mac"])["codes"][0]["code"].take();
-    let start_anna = power_cut(&mut anna);
+    [anna, kim, mac, pc]
+}
+
+fn code_for(removal: &serde_json::Value, name: &str) -> String {
+    let mut codes = removal["codes"].as_array().unwrap().iter();
+    let code = codes.find(|it| it["name"] == name).expect(name);
+    code["code"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn an_owner_who_missed_a_removal_does_not_undo_it() {
+    let [mut anna, mut kim, mut mac, mut pc] = two_owners();
+    let mut gil = joined("pad", &link(&mac, "gil"));
+    wait_for_role(&kim, "gil/pad", "controller");
+    wait_for_role(&anna, "gil/pad", "controller");
+    let start_kim = switch_off(&mut kim);
+    rejoin(&anna, &mac, "ben");
+    let [start_mac, start_pc, start_gil] = [&mut mac, &mut pc, &mut gil].map(switch_off);
+    let first = json_of(&anna, &["remove", "ben/mac", "--with-guests"]);
+    let start_anna = switch_off(&mut anna);
     let kim = start_kim();
-    let macs = json_of(&kim, &["remove", "ben/pc"])["codes"][0]["code"].take();
+    let second = json_of(&kim, &["remove", "ben/pc", "--keep-guests"]);
     let anna = start_anna();
     until("both know of both removals", || {
-        [&anna, &kim]
-            .iter()
-            .all(|it| !out(it, &["members"]).contains("ben/"))
+        let lists = |it: &&Node| out(*it, &["members"]).contains("ben/");
+        ![&anna, &kim].iter().any(lists)
     });
-    cannot_return(&kim, &start_mac(), macs.as_str().unwrap());
-    cannot_return(&anna, &start_pc(), pcs.as_str().unwrap());
+    let (mac, code) = (start_mac(), code_for(&second, "ben/mac"));
+    cannot_return(&kim, &mac, &code);
+    cannot_return(&anna, &start_pc(), &code_for(&first, "ben/pc"));
+    cannot_return(&anna, &start_gil(), &code_for(&second, "gil/pad"));
+    out(&mac, &["join", &link(&anna, "ben")]);
+    until("it is served again", || ask(&mac).status == 200);
+    refused_with(&mac, &["join", &code], "nothing was changed");
+    assert_eq!(ask(&mac).status, 200);
+}
+
+#[test]
+fn guests_who_came_by_a_void_replacement_go_with_it() {
+    let [mut anna, mut kim, mut mac, mut pc] = two_owners();
+    let [start_kim, start_mac, _] = [&mut kim, &mut mac, &mut pc].map(switch_off);
+    out(&anna, &["remove", "ben/mac"]);
+    let start_anna = switch_off(&mut anna);
+    let kim = start_kim();
+    let code = code_for(&json_of(&kim, &["remove", "ben/pc"]), "ben/mac");
+    let mac = start_mac();
+    out(&mac, &["join", &code]);
+    let gil = joined("pad", &link(&mac, "gil"));
+    wait_for_role(&kim, "gil/pad", "controller");
+    let _anna = start_anna();
+    wait_for_refusal(&mac);
+    wait_for_refusal(&gil);
 }
 
 #[test]

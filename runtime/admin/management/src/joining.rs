@@ -111,11 +111,13 @@ pub fn store_membership(
         return Err(NotJoined::Closed);
     }
     let credential = &membership.credential;
-    for ticket in credential
+    let (replaced, inviters) = (credential.replacement().predecessors, credential.inviters());
+    let groups = replaced.iter().map(|it| it.key()).chain(inviters.keys());
+    let tickets = credential
         .ticket()
         .into_iter()
-        .chain(credential.own_ticket())
-    {
+        .chain(credential.own_ticket());
+    for ticket in tickets.chain(groups) {
         let revocation = Key {
             network: membership.network(),
             table: Table::Revoked,

@@ -24,7 +24,7 @@ fn messages_between_members_keep_their_encoding() {
         "e3ab924760480fe30000",
         "d265dc4323057cb40001",
         "a0d75f1d52136af10002",
-        "GOLDEN00030131",
+        "9e14ae5cf42d90d700030131",
     ];
     assert_eq!(all, golden);
 }

@@ -141,17 +141,22 @@ impl<'a> RemovalPlan<'a> {
         came_through(&member.inviters, &self.hosts, None)
     }
 
-    /// The keys that void a replacement for the removed, from an owner who has missed this removal.
-    pub(super) fn replacements(&self, me: &MemberFact) -> Vec<TicketKey> {
+    /// The keys that void a replacement for those who go, from an owner who has missed this
+    /// removal. That owner may know them by an earlier ticket.
+    pub(super) fn replacements<'m>(
+        &self,
+        going: impl Iterator<Item = &'m MemberFact>,
+    ) -> BTreeSet<TicketKey> {
         let mut all = Vec::new();
-        for it in &self.removed {
-            all.extend(&it.predecessors);
-            // A controller has room for few revocations.
-            match me.rank.is_owner() {
-                true => all.extend(it.basis.as_predecessor(it.node)),
-                false => {
-                    all.extend((it.basis.invitation()).map(|key| Predecessor::new(it.node, key)))
-                }
+        for member in going {
+            let earlier = member
+                .earlier
+                .iter()
+                .map(|it| (&it.basis, &it.predecessors));
+            let ended = earlier.filter(|it| self.tickets.iter().any(|key| it.0.depends_on(*key)));
+            for (basis, predecessors) in ended.chain([(&member.basis, &member.predecessors)]) {
+                all.extend(predecessors);
+                all.extend((basis.invitation()).map(|it| Predecessor::new(member.node, it)));
             }
         }
         all.into_iter().map(Predecessor::key).collect()
