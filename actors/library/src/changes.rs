@@ -144,7 +144,7 @@ pub(crate) fn prune(inventory: &mut Inventory, changed: &[String]) {
         .map(|it| FailedModel {
             reference: it.file.reference,
             name: it.file.name,
-            why: "its file is missing".to_owned(),
+            why: "its file is missing or damaged. Load it again when it is back".to_owned(),
             line: it.line,
         });
     inventory.failed.extend(failed);

@@ -58,9 +58,7 @@ fn read_served(home: &Path) -> io::Result<Vec<String>> {
     let stored = served::read(home)?;
     let current = |it: &String| models::files::after_move(it, home).unwrap_or_else(|| it.clone());
     let current = Vec::from_iter(stored.iter().map(current));
-    if current != stored
-        && let Err(error) = served::update(home, &stored, &current)
-    {
+    if let Err(error) = served::migrate(home, &current) {
         tracing::warn!("could not save the list of served models: {error}");
     }
     Ok(current)

@@ -165,7 +165,7 @@ fn change_inventory(node: &Node) {
 }
 
 #[test]
-fn a_copy_stays_its_networks_behind_a_link_and_beside_a_deleted_file() {
+fn a_copy_stays_its_networks_behind_a_link_and_beside_a_damaged_file() {
     let (_owner, ben) = with_copy(&file("smol.gguf"));
     let friend = Node::serve(&Folder::new(), &["--join", &ticket(&ben)]);
     friend.wait_for_peers(1);
@@ -181,9 +181,19 @@ fn a_copy_stays_its_networks_behind_a_link_and_beside_a_deleted_file() {
     let named = format!("mine={}", own.display());
     out(&ben, &["models", "load", &named, "--wait"]);
     until("his own file is his to share", || lists(&friend));
-    fs::remove_file(own).unwrap();
+    fs::write(own, "GGUF").unwrap();
     change_inventory(&ben);
     until("only the network's is left", || !lists(&friend));
+}
+
+#[test]
+fn pulling_a_link_to_a_copy_makes_the_copy_the_users_own() {
+    let (_owner, ben) = with_copy(&file("smol.gguf"));
+    let link = ben.home.path().join("models/mine.gguf");
+    std::os::unix::fs::symlink(placed_file(&ben), link).unwrap();
+    out(&ben, &["pull", "mine"]);
+    assert_eq!(placed_files(&ben.home), 0);
+    assert!(out(&ben, &["list"]).contains("smol"));
 }
 
 #[test]

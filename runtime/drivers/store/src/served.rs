@@ -72,11 +72,24 @@ pub fn remove(home: &Path, is_meant: impl Fn(&str) -> bool) -> io::Result<Vec<St
     Ok(gone)
 }
 
+/// Stores these references instead, unless the file has them in the form that moves with the home.
+pub fn migrate(home: &Path, all: &[String]) -> io::Result<()> {
+    let stored = fs::read_to_string(home.join(NAME)).unwrap_or_default();
+    let stored = stored.lines().map(str::trim).filter(|it| !it.is_empty());
+    match stored.eq(text(home, all)?.lines()) {
+        true => Ok(()),
+        false => write(home, all),
+    }
+}
+
 fn write(home: &Path, all: &[String]) -> io::Result<()> {
+    replace(&home.join(NAME), text(home, all)?.as_bytes())
+}
+
+fn text(home: &Path, all: &[String]) -> io::Result<String> {
     let models = absolute(home)?.join(MODELS);
     let stored = |path: &Path| Some(Path::new(MODELS).join(path.strip_prefix(&models).ok()?));
-    let lines: String = all.iter().map(|it| with_path(it, stored) + "\n").collect();
-    replace(&home.join(NAME), lines.as_bytes())
+    Ok(all.iter().map(|it| with_path(it, stored) + "\n").collect())
 }
 
 #[cfg(test)]
@@ -97,7 +110,8 @@ mod tests {
         };
         fs::create_dir_all(old.join(MODELS)).unwrap();
         fs::write(old.join(MODELS).join("a=1.gguf"), "").unwrap();
-        update(&old, &[], &lines(&old)).unwrap();
+        fs::write(old.join(NAME), lines(&old).join("\n")).unwrap();
+        migrate(&old, &read(&old).unwrap()).unwrap();
         assert!(!fs::read_to_string(old.join(NAME)).unwrap().contains("old"));
         fs::rename(&old, &new).unwrap();
         assert_eq!(read(&new).unwrap(), lines(&new));

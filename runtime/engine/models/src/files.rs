@@ -38,7 +38,7 @@ pub use companions::{is_companion, is_draft, is_mtp_file};
 pub use draft::is_named_after;
 pub use error::FileError;
 pub use find::{at_main_revision, downloads_folder, home_files};
-pub use find::{downloads, in_home, locate, named, real_path, repo_of};
+pub use find::{downloads, in_home, locate, named, placed_target, real_path, repo_of};
 pub use ollama::with_advice_for_ollama;
 pub use ollama::{Modelfile, OllamaManifest};
 pub use open::{OpenFiles, Overwritten};

@@ -11,7 +11,7 @@ use messages::library::{Entry, Inventory};
 use messages::ports::model_store::{Outcome, Purpose, Rejection};
 use messages::scheduler::{Input, Order};
 use messages::{DeviceId, Message, Micros, ModelId};
-use models::files::{FileError, SpeakerModel, Stamp};
+use models::files::{SpeakerModel, Stamp};
 use models::kernels::KernelConfig;
 use models::plan::{Capacity, Found, LlamaSettings, PlanError, Tuner, engines, helpers_of};
 use models::{Checked, LlamaConfig, ModelFile, read_group};
@@ -201,7 +201,7 @@ impl Engines {
     }
 
     /// The references of the entries that follow their files, which were changed or deleted, and of
-    /// deleted files beside a placed copy. The files of other served models are not looked at: one
+    /// unusable files beside a placed copy. The files of other served models are not looked at: one
     /// may be on a disk that hangs.
     pub(super) fn changed(&self) -> Vec<String> {
         let mut files = {
@@ -213,9 +213,9 @@ impl Engines {
             let with_file = |it: &Entry| Some((it.clone(), files.get(&it.file.reference)?.clone()));
             Vec::from_iter(entries.filter_map(with_file))
         };
-        files.retain(|(entry, model)| match model.unchanged() {
-            Ok(()) => false,
-            Err(why) => entry.follows_its_file() || matches!(why, FileError::Missing(..)),
+        let is_gone = |it: &Entry| models::survey(&it.file.reference, &self.home).is_err();
+        files.retain(|(it, model)| {
+            model.unchanged().is_err() && (it.follows_its_file() || is_gone(it))
         });
         files.into_iter().map(|(it, _)| it.file.reference).collect()
     }

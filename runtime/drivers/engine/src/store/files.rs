@@ -4,7 +4,7 @@ use host::Locked;
 use messages::library::{Entry, FailedModel, Inventory, ModelInfo};
 use messages::limits::MODELS_MAX;
 use messages::placer::CopyId;
-use models::files::{at_main_revision, downloads_folder, home_files};
+use models::files::{at_main_revision, downloads_folder, home_files, placed_target};
 use models::{BUILTIN, Checked, ModelFile, Surveyed, real_path, repo_of, survey};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
@@ -127,10 +127,7 @@ impl Files {
             BUILTIN => BUILTIN.to_owned(),
             _ => found.reference(),
         };
-        // A link to a network's copy is no file of the user's own.
-        let target = platform::files::whole(found.path()).ok();
-        let target = target.filter(|it| it.to_str().and_then(CopyId::folder_of).is_some());
-        let path = target.unwrap_or_else(|| real_path(found.path()));
+        let path = placed_target(found.path()).unwrap_or_else(|| real_path(found.path()));
         let hub = platform::files::whole(&downloads_folder(&self.home));
         let model = match digest {
             Some(progress) => found.digest(&self.home, progress)?,

@@ -237,7 +237,10 @@ fn on_disk(config: &FetcherConfig, asked: &str) -> Result<Resolved, Failure> {
     match local.resolve(asked, config.hub.endpoint(), Quantization::Any) {
         Ok(model) if is_whole(&config.home, model) => Ok(Resolved::OnDisk(Downloaded {
             name: model.name.clone(),
-            path: model.path.display().to_string(),
+            path: (models::files::placed_target(&model.path).as_ref())
+                .unwrap_or(&model.path)
+                .display()
+                .to_string(),
         })),
         Ok(LocalModel {
             name,

@@ -30,20 +30,25 @@ struct Row {
 
 impl Row {
     fn parse(line: &str) -> Option<Self> {
-        let mut words = line.splitn(5, ' ');
+        let mut words = line.splitn(4, ' ');
         let mut next = || words.next();
         let digest = HEXLOWER.decode(next()?.as_bytes()).ok()?;
         let length = next()?.parse().ok()?;
         let nanos: u64 = next()?.parse().ok()?;
         let modified = Some(SystemTime::UNIX_EPOCH + Duration::from_nanos(nanos));
+        // A stored row without a change time fits no file, but still shows where one has been.
+        let rest = next()?;
+        let both = rest.split_once(' ');
+        let both = both.and_then(|(changed, path)| Some((changed.parse().ok()?, path)));
+        let (changed, path) = both.unwrap_or((-1, rest));
         Some(Self {
             digest: Digest(digest.try_into().ok()?),
             stamp: Stamp {
                 length,
                 modified,
-                changed: next()?.parse().ok()?,
+                changed,
             },
-            path: next()?.into(),
+            path: path.into(),
         })
     }
 
@@ -92,7 +97,12 @@ impl Digests {
             Some(files::whole(it).ok()?.join(rest))
         });
         let row = self.rows.iter().find(|it| Some(&it.path) == real.as_ref());
-        row.is_some_and(|it| (it.stamp.length, it.stamp.modified) == (now.length, now.modified))
+        // An archive keeps only whole seconds.
+        let facts = |it: Stamp| {
+            let since = it.modified?.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+            Some((it.length, since.as_secs()))
+        };
+        row.is_some_and(|it| facts(it.stamp) == facts(now))
     }
 
     /// Returns the cached digest, or computes it with `read` and caches it.

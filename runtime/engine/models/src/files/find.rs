@@ -3,7 +3,7 @@
 
 use super::{BUILTIN, FileError};
 use messages::limits::NAME_BYTES_MAX;
-use messages::placer::{PLACED_FOLDER, STAGING_FOLDER};
+use messages::placer::{CopyId, PLACED_FOLDER, STAGING_FOLDER};
 use messages::ports::fetcher::MEMBERS_FOLDER;
 use messages::ports::model_store::HomeFile;
 use messages::wire::files::whisper_name;
@@ -117,6 +117,13 @@ pub fn real_path(file: &Path) -> PathBuf {
     let folder = file.parent().and_then(|it| platform::files::whole(it).ok());
     let real = folder.zip(file.file_name());
     real.map_or_else(|| file.to_owned(), |(folder, name)| folder.join(name))
+}
+
+/// The network's copy that a path leads to. A link to one is no file of the user's own.
+#[must_use]
+pub fn placed_target(file: &Path) -> Option<PathBuf> {
+    let target = platform::files::whole(file).ok();
+    target.filter(|it| it.to_str().and_then(CopyId::folder_of).is_some())
 }
 
 /// Lists complete models down to `depth_max` levels below `folder`, shallowest first.

@@ -477,6 +477,14 @@ fn a_stored_path_follows_its_home_but_takes_no_namesake() {
         fs::write(path(folder, name), content).unwrap();
         super::remember_digest(Path::new(&path(folder, name)), Digest([1; 32]), &old).unwrap();
     }
+    // Stored rows may lack the change time.
+    let cache = fs::read_to_string(old.join("cache/digests")).unwrap();
+    let without = |line: &str| {
+        let words = Vec::from_iter(line.splitn(5, ' '));
+        format!("{} {}\n", words[..3].join(" "), words[4])
+    };
+    let cache = String::from_iter(cache.lines().map(without));
+    fs::write(old.join("cache/digests"), cache).unwrap();
     fs::rename(&old, &new).unwrap();
     fs::remove_dir_all(&usb).unwrap();
     let moved = super::after_move(&format!("mine={}", path(&old, "a")), &new);
