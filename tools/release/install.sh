@@ -149,7 +149,7 @@ main() {
   if is_outdated; then
     # An older version must not open the newer one's data.
     "$bin/mesh-node" --version >/dev/null 2>&1 ||
-      fail "Version $installed is installed, but does not run. Use the latest installer to repair it."
+      fail "Version $installed is installed, but does not run. The latest installer repairs it."
     echo "Version $installed is installed, and stays. This installer has the older $version."
   else
     unpack "$@"

@@ -19,8 +19,8 @@ use update::Staged;
 /// Actors read their state only after they have started, and may fail then.
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// Has a new version run its trial, and makes it the current one if it passes. The node has stopped.
-/// It starts with `flags`, which are parsed from `arguments`.
+/// Has a new version run its trial, and makes it the current one if it passes. The node has
+/// stopped. It starts with `flags`, which are parsed from `arguments`.
 pub(crate) fn install(
     staged: &Staged,
     home: &Path,

@@ -232,8 +232,8 @@ fn find_named(reference: &str, home: &Path) -> Result<(String, PathBuf), String>
     Ok((name, path))
 }
 
-/// A stored reference with its new path, if it names a file of `models` by where the home was before
-/// it was moved. The name alone proves nothing: the file may be on a disk that is unplugged.
+/// A stored reference with its new path, if it names a file of `models` by where the home was
+/// before it was moved. The name alone proves nothing: the file may be on an unplugged disk.
 #[must_use]
 pub fn after_move(reference: &str, home: &Path) -> Option<String> {
     let stored = named(reference).map_or(reference, |(_, path)| path);
