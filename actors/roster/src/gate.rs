@@ -240,6 +240,28 @@ impl Gate {
         }
     }
 
+    /// An owner also revokes a void replacement that it is shown, because its holder's guests name
+    /// only that ticket. Its issuer may never return.
+    pub(crate) fn note_void(
+        &mut self,
+        node: &Identity,
+        peer: NodeId,
+        shown: &Credential,
+        now: Wall,
+    ) {
+        let Some(grant) = shown.by_owner().map(|it| &it.grant.grant) else {
+            return;
+        };
+        if node.is_owner()
+            && self.revoked.is_void_replacement(grant.ticket, &grant.name)
+            && verify_credential(&node.check(), node.seed.network, peer, shown, now).is_ok()
+        {
+            self.orphans
+                .extend([grant.ticket, grant.ticket.of_guests()]);
+            self.is_changed = true;
+        }
+    }
+
     /// Applies a verified revocation.
     pub(crate) fn revoke(
         &mut self,

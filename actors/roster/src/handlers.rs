@@ -376,8 +376,10 @@ impl Roster {
 
 /// Revocations and record authors.
 impl Roster {
-    /// Revokes a peer's ticket if the owner should have a record of it but does not.
+    /// Revokes a peer's ticket if the owner should have a record of it but does not, or if it is
+    /// a void replacement.
     fn revoke_unknown(&mut self, peer: NodeId, shown: &Credential, step: &mut Step<'_>) {
+        self.gate.note_void(&self.node, peer, shown, step.wall);
         if let Some((grant, record)) = self.gate.check_unknown(&self.node, peer, shown, step.wall) {
             self.revoke(grant.ticket, &record, None, step);
             let removed = control::Command::Removed(messages::Label::truncated(&grant.name));

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use ed25519_dalek::SigningKey;
 use kernel::Entropy;
 use membership::{BY_CONTROLLER_MAX, ISSUED_MAX, Issued, OfController, Revocations};
-use messages::Replacement;
 use messages::limits::GRANT_NAME_BYTES_MAX;
 use messages::ports::control::TicketRow;
 use messages::roster::Seed;
@@ -263,13 +262,7 @@ impl Tickets {
             ended_with(revoked, ticket, &origin).chain(guest.then_some(origin.guest))
         };
         let is_void = |(ticket, issued): &(&TicketKey, &Issued)| {
-            let mut replaced = Replacement::in_name(&issued.name)
-                .predecessors
-                .into_vec()
-                .into_iter();
-            issued.right.is_none()
-                && !revoked.contains(ticket)
-                && replaced.any(|it| revoked.contains(&it.key()))
+            issued.right.is_none() && revoked.is_void_replacement(**ticket, &issued.name)
         };
         let void = self.0.iter().filter(is_void);
         let void = void.flat_map(|(ticket, _)| [*ticket, ticket.of_guests()]);

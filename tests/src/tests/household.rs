@@ -956,20 +956,61 @@ fn an_owner_who_missed_a_removal_does_not_undo_it() {
 }
 
 #[test]
-fn guests_who_came_by_a_void_replacement_go_with_it() {
+fn guests_who_came_by_a_void_replacement_go_with_it_while_its_issuer_is_off() {
     let [mut anna, mut kim, mut mac, mut pc] = two_owners();
     let [start_kim, start_mac, _] = [&mut kim, &mut mac, &mut pc].map(switch_off);
     out(&anna, &["remove", "ben/mac"]);
     let start_anna = switch_off(&mut anna);
-    let kim = start_kim();
+    let mut kim = start_kim();
     let code = code_for(&json_of(&kim, &["remove", "ben/pc"]), "ben/mac");
     let mac = start_mac();
     out(&mac, &["join", &code]);
     let gil = joined("pad", &link(&mac, "gil"));
     wait_for_role(&kim, "gil/pad", "controller");
+    kim.kill();
     let _anna = start_anna();
     wait_for_refusal(&mac);
     wait_for_refusal(&gil);
+}
+
+#[test]
+fn a_co_owner_stays_if_another_owner_has_removed_it_meanwhile() {
+    let [mut anna, mut kim, mut mac, mut pc] = two_owners();
+    let [start_anna, _] = [&mut anna, &mut pc].map(switch_off);
+    out(&kim, &["co-owner", "ben/mac", "--yes"]);
+    wait_for_role(&kim, "ben/mac", "co-owner");
+    let [start_kim, start_mac] = [&mut kim, &mut mac].map(switch_off);
+    let anna = start_anna();
+    out(&anna, &["remove", "ben/mac"]);
+    out(&anna, &["remove", "ben/pc"]);
+    let kim = start_kim();
+    until("Kim has heard of it", || {
+        !out(&kim, &["members"]).contains("ben/pc")
+    });
+    let mac = start_mac();
+    until("it is served", || ask(&mac).status == 200);
+    wait_for_role(&anna, "ben/mac", "co-owner");
+}
+
+#[test]
+fn a_removal_holds_against_a_replacement_of_a_replacement() {
+    let [mut anna, mut kim, mut mac, _pc] = two_owners();
+    let gils = link(&mac, "gil");
+    let (mut pad, _phone) = (joined("pad", &gils), joined("phone", &gils));
+    wait_for_role(&anna, "gil/pad", "controller");
+    wait_for_role(&mac, "gil/phone", "controller");
+    let start_anna = switch_off(&mut anna);
+    out(&mac, &["remove", "gil/phone"]);
+    until("Kim has heard of it", || {
+        let members = out(&kim, &["members"]);
+        members.contains("gil/pad") && !members.contains("gil/phone")
+    });
+    out(&kim, &["remove", "ben/pc", "--keep-guests"]);
+    let [start_kim, _, start_pad] = [&mut kim, &mut mac, &mut pad].map(switch_off);
+    let anna = start_anna();
+    out(&anna, &["remove", "gil/pad"]);
+    let (_kim, pad) = (start_kim(), start_pad());
+    wait_for_refusal(&pad);
 }
 
 #[test]

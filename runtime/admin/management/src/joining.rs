@@ -113,6 +113,7 @@ pub fn store_membership(
     let credential = &membership.credential;
     let (replaced, inviters) = (credential.replacement().predecessors, credential.inviters());
     let groups = replaced.iter().map(|it| it.key()).chain(inviters.keys());
+    let groups = groups.filter(|_| !credential.rank().is_owner());
     let tickets = credential
         .ticket()
         .into_iter()

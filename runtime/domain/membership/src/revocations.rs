@@ -2,7 +2,9 @@
 
 use crate::verify::{guests_of, right_of};
 use crate::{BY_CONTROLLER_MAX, ISSUED_MAX};
-use messages::{Credential, Grant, Micros, Origin, SignedRecord, TicketKey, Wall};
+use messages::{
+    Credential, Grant, Inviters, Mark, Micros, Origin, Replacement, SignedRecord, TicketKey, Wall,
+};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,15 +77,30 @@ impl Revocations {
             return false;
         }
         let hosts = Vec::from_iter(credential.inviters().keys());
-        let is_ended = |key: TicketKey, above: &[TicketKey]| {
-            self.contains(&key) || above.iter().any(|by| self.guests.contains(&[*by, key]))
-        };
         let grants = [credential.joined(), credential.by_owner()].into_iter();
         let mut replaced =
             (grants.flatten()).flat_map(|it| it.grant.grant.replacement().predecessors.into_vec());
         self.ends_person(credential)
-            || (0..hosts.len()).any(|at| is_ended(hosts[at], &hosts[at + 1..]))
-            || replaced.any(|it| is_ended(it.key(), &hosts))
+            || (0..hosts.len()).any(|at| self.ends_key(hosts[at], &hosts[at + 1..]))
+            || replaced.any(|it| self.ends_key(it.key(), &hosts))
+    }
+
+    /// Whether an owner has revoked a key that stands for a group, or one of these inviters has.
+    fn ends_key(&self, key: TicketKey, inviters: &[TicketKey]) -> bool {
+        self.contains(&key) || inviters.iter().any(|by| self.guests.contains(&[*by, key]))
+    }
+
+    /// Whether an owner's ticket of this name replaces that of a removed computer, and is not
+    /// revoked itself. A co-owner stays in any case: it has the network's key.
+    #[must_use]
+    pub fn is_void_replacement(&self, ticket: TicketKey, name: &str) -> bool {
+        let replaced = Replacement::in_name(name).predecessors;
+        let inviters = || Vec::from_iter(Inviters::in_name(name).keys());
+        replaced
+            .iter()
+            .any(|it| self.ends_key(it.key(), &inviters()))
+            && !self.contains(&ticket)
+            && !matches!(Mark::of(name), Mark::CoOwner | Mark::Founder)
     }
 
     /// Whether a revoked key stands for a person, guests or replacements.

@@ -145,6 +145,7 @@ impl<'a> RemovalPlan<'a> {
     /// removal. That owner may know them by an earlier ticket.
     pub(super) fn replacements<'m>(
         &self,
+        me: &MemberFact,
         going: impl Iterator<Item = &'m MemberFact>,
     ) -> BTreeSet<TicketKey> {
         let mut all = Vec::new();
@@ -156,7 +157,13 @@ impl<'a> RemovalPlan<'a> {
             let ended = earlier.filter(|it| self.tickets.iter().any(|key| it.0.depends_on(*key)));
             for (basis, predecessors) in ended.chain([(&member.basis, &member.predecessors)]) {
                 all.extend(predecessors);
-                all.extend((basis.invitation()).map(|it| Predecessor::new(member.node, it)));
+                // A controller has room for few revocations, and knows what it has replaced itself.
+                match me.rank.is_owner() {
+                    true => all.extend(basis.as_predecessor(member.node)),
+                    false => {
+                        all.extend((basis.invitation()).map(|it| Predecessor::new(member.node, it)))
+                    }
+                }
             }
         }
         all.into_iter().map(Predecessor::key).collect()
