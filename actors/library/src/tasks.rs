@@ -6,6 +6,7 @@ use kernel::{Outbox, sometimes};
 use messages::library::{Error, Inventory, ModelInfo, Reply, Request};
 use messages::limits::MODELS_MAX;
 use messages::model_name::matching;
+use messages::placer::CopyId;
 use messages::ports::DriverError;
 use messages::ports::model_store::{HomeFile, Operation, Outcome, Purpose, Rejection};
 use messages::scheduler::Order;
@@ -333,7 +334,21 @@ impl Library {
         let new = files.into_iter().map(|file| file.path.clone());
         let new = new.filter(|path| pruned.entry(path).is_none());
         let new: Vec<String> = new.take(MODELS_MAX).collect();
-        let offer = |path: &String| Task::read(path.clone(), Intent::Offer, None);
+        // A network's copy that `pull` has moved stays served. Its new folder is named by its id.
+        let gone = self.inventory.entries.iter();
+        let gone = gone.filter(|it| it.is_placed() && changed.contains(&it.file.reference));
+        let served = gone.filter(|it| it.line.is_some() && !it.is_unloaded);
+        let served = Vec::from_iter(served.map(|it| it.file.id.to_string()));
+        let offer = |path: &String| {
+            let has_moved =
+                CopyId::folder_of(path).is_none() && served.iter().any(|id| path.contains(id));
+            let intent = if has_moved {
+                Intent::Add
+            } else {
+                Intent::Offer
+            };
+            Task::read(path.clone(), intent, None)
+        };
         let mut tasks = vec![Task::new(Goal::Prune(changed), None)];
         tasks.extend(new.iter().map(offer));
         if let Goal::Offer(model) = task.goal {

@@ -191,9 +191,13 @@ fn pulling_a_link_to_a_copy_makes_the_copy_the_users_own() {
     let (_owner, ben) = with_copy(&file("smol.gguf"));
     let link = ben.home.path().join("models/mine.gguf");
     std::os::unix::fs::symlink(placed_file(&ben), link).unwrap();
-    out(&ben, &["pull", "mine"]);
+    out(&ben, &["models", "load", "mine", "--wait"]);
+    assert!(out(&ben, &["pull", "mine"]).contains("smol"));
     assert_eq!(placed_files(&ben.home), 0);
-    assert!(out(&ben, &["list"]).contains("smol"));
+    until("it is served from its new folder", || {
+        let served = fs::read_to_string(ben.home.path().join("served"));
+        served.unwrap().contains("_members")
+    });
 }
 
 #[test]

@@ -5,6 +5,7 @@ use crate::part::is_locked;
 use messages::NetworkId;
 use messages::placer::{Content, CopyId, Folder, PLACED_FOLDER, STAGING_FOLDER};
 use models::Checked;
+use models::files::placed_target;
 use platform::files;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -62,6 +63,10 @@ pub fn delete_copies(home: &Path, network: NetworkId) -> io::Result<()> {
 
 /// It hashes nothing: a digest is remembered for as long as its file is unchanged.
 pub(super) fn content(home: &Path, path: &str) -> Content {
+    // The user's file may have become a link since the library has read it.
+    if CopyId::folder_of(path).is_none() && placed_target(Path::new(path)).is_some() {
+        return Content::Missing;
+    }
     match models::survey(path, home) {
         Err(_) => Content::Missing,
         Ok(found) if found.unread(home) > 0 => Content::Unread,

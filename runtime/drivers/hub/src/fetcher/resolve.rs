@@ -235,13 +235,14 @@ fn of_hub(error: HubError) -> Failure {
 fn on_disk(config: &FetcherConfig, asked: &str) -> Result<Resolved, Failure> {
     let local = LocalModels::look(&config.home, &config.places);
     match local.resolve(asked, config.hub.endpoint(), Quantization::Any) {
-        Ok(model) if is_whole(&config.home, model) => Ok(Resolved::OnDisk(Downloaded {
-            name: model.name.clone(),
-            path: (models::files::placed_target(&model.path).as_ref())
-                .unwrap_or(&model.path)
-                .display()
-                .to_string(),
-        })),
+        Ok(model) if is_whole(&config.home, model) => {
+            // A network's copy moves when it is pulled, and a link to it does not follow.
+            let placed = models::files::placed_target(&model.path);
+            let path = placed.as_ref().unwrap_or(&model.path).display().to_string();
+            let name = placed.and_then(|_| models::name_of(&path, &config.home));
+            let name = name.unwrap_or_else(|| model.name.clone());
+            Ok(Resolved::OnDisk(Downloaded { name, path }))
+        }
         Ok(LocalModel {
             name,
             repo: Some(repo),

@@ -119,11 +119,13 @@ pub fn real_path(file: &Path) -> PathBuf {
     real.map_or_else(|| file.to_owned(), |(folder, name)| folder.join(name))
 }
 
-/// The network's copy that a path leads to. A link to one is no file of the user's own.
+/// The network's copy that any part of a model leads to. A link to one is not the user's own file.
 #[must_use]
 pub fn placed_target(file: &Path) -> Option<PathBuf> {
-    let target = platform::files::whole(file).ok();
-    target.filter(|it| it.to_str().and_then(CopyId::folder_of).is_some())
+    let parts = parts_of(file).into_iter();
+    let mut targets = parts.filter_map(|it| platform::files::whole(&it).ok());
+    let placed = targets.find(|it| it.to_str().and_then(CopyId::folder_of).is_some())?;
+    parts_of(&placed).into_iter().next()
 }
 
 /// Lists complete models down to `depth_max` levels below `folder`, shallowest first.

@@ -492,3 +492,28 @@ fn a_stored_path_follows_its_home_but_takes_no_namesake() {
     assert_eq!(super::after_move(&path(&usb, "b"), &new), None);
     assert_eq!(super::after_move(&path(&new, "a"), &new), None);
 }
+
+#[cfg(unix)]
+#[test]
+fn a_model_is_a_networks_copy_if_any_part_is_a_link_to_one() {
+    let home = Home::new("linked");
+    let top = platform::files::whole(&home.0).unwrap();
+    let (placed, own) = (
+        top.join(format!("_placed/net-{}", messages::ModelId([1; 32]))),
+        top.join("own"),
+    );
+    let parts = ["m-00001-of-00002.gguf", "m-00002-of-00002.gguf"];
+    for folder in [&placed, &own] {
+        fs::create_dir_all(folder).unwrap();
+        parts
+            .iter()
+            .for_each(|it| fs::write(folder.join(it), "").unwrap());
+    }
+    assert_eq!(super::placed_target(&own.join(parts[0])), None);
+    fs::remove_file(own.join(parts[1])).unwrap();
+    std::os::unix::fs::symlink(placed.join(parts[1]), own.join(parts[1])).unwrap();
+    assert_eq!(
+        super::placed_target(&own.join(parts[0])),
+        Some(placed.join(parts[0]))
+    );
+}
