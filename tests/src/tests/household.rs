@@ -902,11 +902,21 @@ fn a_guest_who_is_away_with_a_code_goes_when_another_owner_removes_his_host() {
 
 /// Like a power cut, but all that it knows is stored.
 fn switch_off(node: &mut Node) -> impl FnOnce() -> Node + use<> {
-    let address = node.status()["networks"][0]["addrs"][0].take();
+    let mut status = node.status();
+    let (address, is_anna) = (
+        status["networks"][0]["addrs"][0].take(),
+        status["name"] == "anna/tower",
+    );
     out(&*node, &["stop"]);
     assert!(node.wait());
     let home = node.home.clone();
-    move || Node::serve(&home, &["--listen", address.as_str().unwrap()])
+    move || {
+        let listen = ["--listen", address.as_str().unwrap()];
+        match is_anna {
+            true => scripted(&home, "0", &listen),
+            false => Node::serve(&home, &listen),
+        }
+    }
 }
 
 /// Anna and Kim own a network, in which two computers of Ben share a link.
@@ -965,7 +975,7 @@ fn guests_who_came_by_a_void_replacement_go_with_it_while_its_issuer_is_off() {
     let code = code_for(&json_of(&kim, &["remove", "ben/pc"]), "ben/mac");
     let mac = start_mac();
     out(&mac, &["join", &code]);
-    let gil = joined("pad", &link(&mac, "gil"));
+    let gil = Node::serve(&home(None, "pad"), &["--join", &link(&mac, "gil")]);
     wait_for_role(&kim, "gil/pad", "controller");
     kim.kill();
     let _anna = start_anna();

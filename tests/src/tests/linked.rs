@@ -246,11 +246,12 @@ fn a_backup_warns_of_chats_elsewhere_and_a_removed_computer_can_be_unlinked() {
         let made = crate::run(&home, &["backup", home.path().join(name).to_str().unwrap()]);
         String::from_utf8(made.stderr).unwrap()
     };
-    assert!(warning("running").contains("lacks 1 of your chats"));
+    let said = warning("first.backup");
+    assert!(said.contains("lacks 1 of your chats"), "{said}");
     out(&tower, &["remove", "ben"]);
     until("it is gone", || listed(&tower).is_empty());
     let start = power_cut(&mut tower);
-    assert!(warning("stopped").contains("kept only on linked computers"));
+    assert!(warning("second.backup").contains("kept only on linked computers"));
     let tower = start();
     out(&tower, &["conversations", "unlink", "laptop"]);
     refused_with(
@@ -365,8 +366,8 @@ fn a_link_outlasts_a_replaced_ticket_on_a_computer_that_was_off() {
     let id = away.id.clone();
     let start = power_cut(&mut away);
     let removal = json_of(&tower, &["remove", "ben/laptop"]);
-    until("the desk misses it", || {
-        !out(&desk, &["members"]).contains("ben/away")
+    until("the desk has heard of the removal", || {
+        !out(&desk, &["members"]).contains("ben/laptop")
     });
 
     let away = start();
