@@ -429,8 +429,11 @@ impl Roster {
         self.follow_own(own, &cut, step);
         let has_ended = |of: &Credential| tickets.iter().any(|it| of.depends_on(*it));
         let ended = self.members.with_credential(has_ended);
-        for member in ended.iter().filter_map(|it| self.members.credential(*it)) {
-            self.gate.note_ended(&self.node, member);
+        for peer in ended {
+            if let Some(member) = self.members.credential(peer) {
+                self.gate.note_ended(&self.node, member);
+                self.gate.note_void(&self.node, peer, member, step.wall);
+            }
         }
         // This reads the credentials that are dropped next.
         self.revoke_person(ticket, step);

@@ -172,7 +172,7 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
     tickets.extend(person);
     // The key of a person voids their replacements too.
     let unnamed = plan.removed.iter().filter(|_| person.is_none());
-    tickets.extend(plan.replacements(&network.me, unnamed.chain(&going).copied()));
+    tickets.extend(plan.replacements(&known, unnamed.chain(&going).copied()));
     let report = change_members(node, network.id, &renewals, &tickets)?;
     let name = |member: &&MemberFact| network.names.node(member.node);
     let removed = plan.removed.iter().chain(&going).map(name);

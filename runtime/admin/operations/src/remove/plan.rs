@@ -50,7 +50,7 @@ pub enum Obstacle {
     )]
     Owner,
     /// Another computer has invited them.
-    #[error("only an owner or the computer that invited them can do that.")]
+    #[error("only an owner or the computer that made their current invitation can do that.")]
     NotHost,
     /// This computer's membership depends on theirs.
     #[error("this computer would be removed too. Ask an owner.")]
@@ -145,24 +145,25 @@ impl<'a> RemovalPlan<'a> {
     /// removal. That owner may know them by an earlier ticket.
     pub(super) fn replacements<'m>(
         &self,
-        me: &MemberFact,
+        known: &Membership<'_>,
         going: impl Iterator<Item = &'m MemberFact>,
     ) -> BTreeSet<TicketKey> {
         let mut all = Vec::new();
         for member in going {
-            let earlier = member
-                .earlier
-                .iter()
-                .map(|it| (&it.basis, &it.predecessors));
-            let ended = earlier.filter(|it| self.tickets.iter().any(|key| it.0.depends_on(*key)));
-            for (basis, predecessors) in ended.chain([(&member.basis, &member.predecessors)]) {
-                all.extend(predecessors);
+            let of_it = |ticket| Predecessor::new(member.node, ticket);
+            // Not all that its ticket names: a controller could write a bystander's there.
+            all.extend(
+                replaced_tickets(member, &known.revoked)
+                    .into_iter()
+                    .map(of_it),
+            );
+            let ended =
+                earlier_of(member).filter(|it| self.tickets.iter().any(|key| it.depends_on(*key)));
+            for basis in ended.chain([&member.basis]) {
                 // A controller has room for few revocations, and knows what it has replaced itself.
-                match me.rank.is_owner() {
+                match known.me.rank.is_owner() {
                     true => all.extend(basis.as_predecessor(member.node)),
-                    false => {
-                        all.extend((basis.invitation()).map(|it| Predecessor::new(member.node, it)))
-                    }
+                    false => all.extend(basis.invitation().map(of_it)),
                 }
             }
         }
@@ -467,6 +468,22 @@ mod tests {
             assert_eq!(plan.guests, [&others[1]]);
             assert_eq!(Vec::from_iter(plan.hosts), [11, 20].map(key));
         }
+    }
+
+    #[test]
+    fn a_removal_voids_only_the_replacements_of_those_who_go() {
+        let mut others = [member(1, "gil", Rank::Guest, [11, 30])];
+        let own = Predecessor::new(others[0].node, key(20));
+        let foreign = Predecessor::new(NodeId([9; 32]), key(20));
+        others[0].predecessors = vec![own, foreign];
+        let me = member(0, "anna", Rank::Founder, [10, 10]);
+        let known = Membership {
+            revoked: vec![key(20)],
+            ..known(&me, &others)
+        };
+        let plan = RemovalPlan::new(&known, &Whom::Computer(others[0].node), &[]).unwrap();
+        let keys = plan.replacements(&known, others.iter());
+        assert!(keys.contains(&own.key()) && !keys.contains(&foreign.key()));
     }
 
     #[test]
