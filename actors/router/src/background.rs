@@ -144,7 +144,8 @@ impl Router {
         if is_paused || matches!(verdict, Ok(_) | Err(NoRoute::Busy { .. })) {
             seen_at.insert(query.request, now);
         }
-        let is_absent = |why| matches!(why, WhyNot::Silent | WhyNot::Unanswered);
+        let is_absent =
+            |why| matches!(why, WhyNot::Silent | WhyNot::Unanswered | WhyNot::Withdrawn);
         let is_recent = (seen_at.get(&query.request)).is_some_and(|at| now.since(*at) < RESTART);
         let may_return = is_recent && others.iter().all(|it| is_absent(it.why));
         match (&verdict, query.background) {

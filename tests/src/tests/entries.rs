@@ -309,6 +309,24 @@ fn a_background_request_waits_out_its_providers_restart_but_holds_up_no_stop() {
 }
 
 #[test]
+fn a_background_request_that_waits_for_a_slot_outlasts_its_providers_drain() {
+    let flags = ["--parallel", "1", "--drain", "60s"];
+    let mut provider = scripted(&Folder::new(), "20", &flags);
+    let entry = entry_of(&provider, &["env"]);
+    let address = provider.status()["networks"][0]["addrs"][0].take();
+    let mut running = entry.stream(7, 200);
+    assert!(running.read_deltas(1));
+    let reply = crate::ask(&entry.api, CHAT, &flex());
+    wait_for_requests(&entry, 1);
+    provider.signal("TERM");
+    running.read_scripted(7, 200);
+    assert!(provider.wait());
+    let listen = ["--listen", address.as_str().unwrap()];
+    let _provider = scripted(&provider.home, "0", &listen);
+    assert_eq!(reply().status, 200);
+}
+
+#[test]
 fn log_metrics_usage_and_doctor_name_a_provider_that_is_killed() {
     use super::household::{home, requests};
     let entry = Node::serve(&home(Some("anna"), "entry"), &[]);
