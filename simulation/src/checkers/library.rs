@@ -1,13 +1,15 @@
 //! Acknowledged library changes persist until the owner reverses them.
 //!
 //! An acknowledged load stays in the `served` file and an acknowledged unload stays out of it,
-//! despite crashes and requests about other models. No request is answered twice.
+//! despite crashes and requests about other models. The load of a network's copy ends with that
+//! copy. No request is answered twice.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
 use crate::world::World;
 use kernel::{Signal, TraceEvent};
 use messages::library::{Input, Inventory, Reply, Request};
+use messages::placer::CopyId;
 use messages::ports::control::{Answer, Command};
 use messages::{Address, Message, ModelId, QueryId};
 use std::collections::BTreeMap;
@@ -81,6 +83,8 @@ impl Checker for Library {
         let in_force = (place.boot.as_ref()).and_then(|it| it.drivers.models.inventory.as_ref());
         let none = Inventory::default();
         model.follow(in_force.unwrap_or(&none));
+        let is_there = |path: &String| place.disk.library.models.contains_key(path);
+        (model.promises).retain(|path, _| CopyId::folder_of(path).is_none() || is_there(path));
         for (path, is_served) in &model.promises {
             if place.disk.library.served.contains(path) == *is_served {
                 continue;
