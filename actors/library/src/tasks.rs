@@ -3,7 +3,7 @@
 
 use crate::{Library, OPERATION_WAIT, Running, changes};
 use kernel::{Outbox, sometimes};
-use messages::library::{Error, Inventory, ModelInfo, Reply, Request};
+use messages::library::{Entry, Error, Inventory, ModelInfo, Reply, Request};
 use messages::limits::MODELS_MAX;
 use messages::model_name::matching;
 use messages::placer::CopyId;
@@ -337,20 +337,26 @@ impl Library {
         // A network's copy that `pull` has moved stays served. Its new folder is named by its id.
         let gone = self.inventory.entries.iter();
         let gone = gone.filter(|it| it.is_placed() && changed.contains(&it.file.reference));
-        let served = gone.filter(|it| it.line.is_some() && !it.is_unloaded);
-        let served = Vec::from_iter(served.map(|it| it.file.id.to_string()));
-        let offer = |path: &String| {
-            let has_moved =
-                CopyId::folder_of(path).is_none() && served.iter().any(|id| path.contains(id));
-            let intent = if has_moved {
-                Intent::Add
-            } else {
-                Intent::Offer
+        let served = Vec::from_iter(gone.filter(|it| it.line.is_some() && !it.is_unloaded));
+        let moved = |entry: &Entry| {
+            let is_it = |it: &&String| {
+                CopyId::folder_of(it).is_none() && it.contains(&entry.file.id.to_string())
             };
-            Task::read(path.clone(), intent, None)
+            let (path, name) = (new.iter().find(is_it)?, format!("{}=", entry.file.name));
+            let name = Some(name).filter(|it| entry.file.reference.starts_with(it));
+            Some(Task::read(
+                name.unwrap_or_default() + path,
+                Intent::Add,
+                None,
+            ))
         };
+        let offer = |path: &String| Task::read(path.clone(), Intent::Offer, None);
         let mut tasks = vec![Task::new(Goal::Prune(changed), None)];
-        tasks.extend(new.iter().map(offer));
+        tasks.extend(
+            new.iter()
+                .map(offer)
+                .chain(served.into_iter().filter_map(moved)),
+        );
         if let Goal::Offer(model) = task.goal {
             tasks.push(Task::new(Goal::AnswerOffer { model, new }, task.waiter));
         }

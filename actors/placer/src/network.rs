@@ -259,7 +259,15 @@ impl Network {
             let is_verified = |it: &Entry| content(it) == Some(Content::Model(*model));
             let may_be_there =
                 |it: &Entry| is_verified(it) || content(it).is_none_or(|it| it == Content::Unread);
-            let own = same.clone().filter(|it| !it.is_placed());
+            // The same id has the same weights, but the user's file may lack the copy's projector.
+            let listed = same
+                .clone()
+                .find(|it| it.is_placed())
+                .map(|it| it.file.bytes);
+            let whole = placed.map_or(0, |it| listed.unwrap_or(it.bytes));
+            let own = same
+                .clone()
+                .filter(|it| !it.is_placed() && it.file.bytes >= whole);
             let folder = placed.map(|it| &*it.name);
             let mut kept = same
                 .filter(|it| CopyId::folder_of(&it.file.path).is_none_or(|it| Some(it) == folder));

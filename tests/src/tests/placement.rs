@@ -191,13 +191,35 @@ fn pulling_a_link_to_a_copy_makes_the_copy_the_users_own() {
     let (_owner, ben) = with_copy(&file("smol.gguf"));
     let link = ben.home.path().join("models/mine.gguf");
     std::os::unix::fs::symlink(placed_file(&ben), link).unwrap();
-    out(&ben, &["models", "load", "mine", "--wait"]);
+    let named = format!("nick={}", placed_file(&ben).display());
+    out(&ben, &["models", "load", &named, "--wait"]);
     assert!(out(&ben, &["pull", "mine"]).contains("smol"));
     assert_eq!(placed_files(&ben.home), 0);
     until("it is served from its new folder", || {
         let served = fs::read_to_string(ben.home.path().join("served"));
-        served.unwrap().contains("_members")
+        served.unwrap().starts_with("nick=models/hub/_members")
     });
+}
+
+#[test]
+fn an_own_file_without_the_projector_does_not_replace_a_copy() {
+    let mut owner = provider(&file("media/quick/smolvlm.gguf"));
+    let mut ben = member(&Folder::new(), &owner);
+    out(&owner, &["models", "keep", "smolvlm", "--copies", "2"]);
+    wait_for_copies(&ben, 2, "");
+    let folder = Folder::new();
+    let own = folder.path().join("smolvlm.gguf");
+    fs::copy(file("media/quick/smolvlm.gguf"), &own).unwrap();
+    out(&ben, &["models", "load", own.to_str().unwrap(), "--wait"]);
+    owner.kill();
+    out(&ben, &["network", "set", "disk-budget", "off"]);
+    out(&ben, &["stop"]);
+    assert!(ben.wait());
+    let ben = Node::serve(&ben.home, &["--threads", "1"]);
+    change_inventory(&ben);
+    until("the placer has planned", || !availability(&ben).is_null());
+    thread::sleep(std::time::Duration::from_secs(3));
+    assert_eq!(placed_files(&ben.home), 2);
 }
 
 #[test]
