@@ -985,28 +985,27 @@ fn guests_who_came_by_a_void_replacement_go_with_it_while_its_issuer_is_off() {
 
 #[test]
 fn guests_of_a_void_replacement_go_when_a_member_brings_the_news() {
-    let [mut anna, kim, mut mac, pc] = two_owners();
+    let [mut anna, mut kim, mut mac, mut pc] = two_owners();
     let gils = link(&mac, "gil");
-    let (pad, phone) = (joined("pad", &gils), joined("phone", &gils));
-    for node in [&anna, &mac] {
+    let (mut pad, mut phone) = (joined("pad", &gils), joined("phone", &gils));
+    for node in [&anna, &kim, &mac] {
         wait_for_role(node, "gil/pad", "controller");
         wait_for_role(node, "gil/phone", "controller");
     }
+    let [start_anna, start_kim, start_pad, ..] =
+        [&mut anna, &mut kim, &mut pad, &mut phone, &mut pc].map(switch_off);
+    out(&mac, &["remove", "gil"]);
     let start_mac = switch_off(&mut mac);
-    out(&anna, &["remove", "gil/phone"]);
+    let (mut anna, kim, pad) = (start_anna(), start_kim(), start_pad());
+    pad.wait_for_peers(2);
+    let removal = json_of(&anna, &["remove", "gil/phone"]);
+    assert_eq!(removal["codes"], json!([]));
     let hal = joined("book", &link(&pad, "hal"));
     wait_for_role(&kim, "hal/book", "controller");
     drop(switch_off(&mut anna));
-    // Mac acts while it reaches nobody.
-    let others = [&kim, &pad, &hal, &pc, &phone];
-    others.iter().for_each(|it| it.signal("STOP"));
-    let mac = start_mac();
-    out(&mac, &["remove", "gil"]);
-    others.iter().for_each(|it| it.signal("CONT"));
-    until("Hal is out too", || {
-        let members = out(&kim, &["members"]);
-        !members.contains("gil/") && !members.contains("hal/")
-    });
+    let _mac = start_mac();
+    wait_for_refusal(&pad);
+    wait_for_refusal(&hal);
 }
 
 #[test]
