@@ -1004,8 +1004,10 @@ fn guests_of_a_void_replacement_go_when_a_member_brings_the_news() {
     wait_for_role(&kim, "hal/book", "controller");
     drop(switch_off(&mut anna));
     let _mac = start_mac();
-    wait_for_refusal(&pad);
-    wait_for_refusal(&hal);
+    until("Hal is out too", || {
+        let members = json_of(&kim, &["members"]).to_string();
+        !members.contains(&pad.id) && !members.contains(&hal.id)
+    });
 }
 
 #[test]

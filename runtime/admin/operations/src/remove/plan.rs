@@ -151,7 +151,15 @@ impl<'a> RemovalPlan<'a> {
         let mut all = Vec::new();
         for member in going {
             let of_it = |ticket| Predecessor::new(member.node, ticket);
-            // Not all that its ticket names: a controller could write a bystander's there.
+            // A controller could name a bystander's in its guest's ticket, and so in a successor.
+            let Basis {
+                own,
+                by_owner,
+                origin,
+            } = member.basis;
+            if own == by_owner && origin.is_none() {
+                all.extend(&member.predecessors);
+            }
             all.extend(
                 replaced_tickets(member, &known.revoked)
                     .into_iter()
@@ -484,6 +492,11 @@ mod tests {
         let plan = RemovalPlan::new(&known, &Whom::Computer(others[0].node), &[]).unwrap();
         let keys = plan.replacements(&known, others.iter());
         assert!(keys.contains(&own.key()) && !keys.contains(&foreign.key()));
+        let mut by_owner = member(1, "gil", Rank::Controller, [12, 12]);
+        let unseen = Predecessor::new(by_owner.node, key(21));
+        by_owner.predecessors = vec![unseen];
+        let keys = plan.replacements(&known, [&by_owner].into_iter());
+        assert!(keys.contains(&unseen.key()));
     }
 
     #[test]
