@@ -211,6 +211,10 @@ fn an_own_file_without_the_projector_does_not_replace_a_copy() {
     let own = folder.path().join("smolvlm.gguf");
     fs::copy(file("media/quick/smolvlm.gguf"), &own).unwrap();
     out(&ben, &["models", "load", own.to_str().unwrap(), "--wait"]);
+    let friend = Node::serve(&Folder::new(), &["--join", &ticket(&ben)]);
+    friend.wait_for_peers(1);
+    run(&friend, &["pull", "smolvlm"]);
+    assert!(!out(&friend, &["list"]).contains("smolvlm"));
     owner.kill();
     out(&ben, &["network", "set", "disk-budget", "off"]);
     out(&ben, &["stop"]);

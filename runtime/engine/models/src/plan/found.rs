@@ -1,9 +1,10 @@
 //! The models that a node should serve, as found on disk.
 
-use crate::files::SpeakerModel;
+use crate::files::{SpeakerModel, placed_target};
 use crate::{Checked, ModelFile, Unserved};
 use messages::ModelId;
 use messages::library::Inventory;
+use messages::placer::PlacedFor;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A node's models, and those that failed. A failure does not affect other models.
@@ -32,7 +33,13 @@ impl Found {
             }
         }
         for model in &mut found.models {
-            model.placed_for = inventory.placed_for(model.id());
+            // The user's own weights may be served with a network's projector.
+            let projector = model.projector().and_then(|(path, _)| placed_target(path));
+            let of_projector = PlacedFor::of(projector.iter().filter_map(|it| it.to_str()));
+            model.placed_for = match inventory.placed_for(model.id()) {
+                own if own == PlacedFor::default() => of_projector,
+                placed => placed,
+            };
         }
         let failed = inventory.failed.iter().map(|failed| Unserved {
             name: failed.name.clone(),
