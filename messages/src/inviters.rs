@@ -52,7 +52,7 @@ impl Inviters {
 
 impl TicketKey {
     const GUESTS: &[u8] = b"guests of";
-    pub(crate) const REPLACEMENTS: &[u8] = b"in place of";
+    pub(crate) const HOLDER: &[u8] = b"a holder";
 
     /// A key that stands for all who came through this ticket. Their own tickets need not depend on
     /// it, and the remover may not know them.
@@ -75,7 +75,7 @@ impl TicketKey {
     pub fn is_of_a_group(&self) -> bool {
         self.is_of_a_person()
             || self.0.starts_with(Self::GUESTS)
-            || self.0.starts_with(Self::REPLACEMENTS)
+            || self.0.starts_with(Self::HOLDER)
     }
 }
 
@@ -119,6 +119,7 @@ mod tests {
         let (node, guest) = (NodeId([1; 32]), TicketKey([2; 32]));
         let terms = Replacement {
             holder: Some(node.into()),
+            removals: u8::MAX,
             predecessors: List::truncated([Predecessor::new(node, guest); 9]),
         };
         let people = Vec::from_iter((0..=INVITERS_MAX).map(|at| Name::new(&format!("P{at}"))));

@@ -6,6 +6,7 @@ use crate::invitation::{Host, host_of};
 use crate::{Basis, Credential, Digest, List, NodeId, TicketKey, base32};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::RangeInclusive;
 
 const PREDECESSORS_MAX: usize = 4;
 
@@ -19,13 +20,6 @@ impl Predecessor {
     #[must_use]
     pub fn new(node: NodeId, ticket: TicketKey) -> Self {
         Self::digest("mesh-node predecessor v1", &[&node.0, &ticket.0])
-    }
-
-    /// A key that stands for every replacement of this membership. Somebody who has not heard of a
-    /// computer's removal may still issue one.
-    #[must_use]
-    pub fn key(self) -> TicketKey {
-        TicketKey::padded(TicketKey::REPLACEMENTS, &self.0)
     }
 
     /// How an owner repeats a controller's claim, which then still counts only for that
@@ -74,10 +68,27 @@ impl From<NodeId> for Holder {
     }
 }
 
+impl Holder {
+    /// A key that stands for a removal of this computer, and voids the replacements from those who
+    /// had not heard of it. `random` sets it apart from that of an earlier removal.
+    #[must_use]
+    pub fn key(self, random: [u8; 32]) -> TicketKey {
+        TicketKey::padded(TicketKey::HOLDER, &[&self.0[..], &random].concat())
+    }
+
+    /// The keys of all its removals.
+    #[must_use]
+    pub fn keys(self) -> RangeInclusive<TicketKey> {
+        self.key([0; 32])..=self.key([u8::MAX; 32])
+    }
+}
+
 /// The terms of a replacement. They are empty for any other ticket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replacement {
     pub holder: Option<Holder>,
+    /// How many removals of the holder its issuer knew of.
+    pub removals: u8,
     /// Newest first, according to the issuer.
     pub predecessors: List<Predecessor, PREDECESSORS_MAX>,
 }
@@ -85,13 +96,14 @@ pub struct Replacement {
 impl Replacement {
     /// The terms of the ticket that replaces a node's credential.
     #[must_use]
-    pub fn of(node: NodeId, held: &Credential, is_by_owner: bool) -> Self {
+    pub fn of(node: NodeId, held: &Credential, is_by_owner: bool, removals: u8) -> Self {
         let basis = held.basis();
         let host = basis.host().filter(|_| is_by_owner);
         let earlier = held.replacement().predecessors.to_vec().into_iter();
         let earlier = earlier.map(|it| host.map_or(it, |host| it.claimed_by(&host)));
         Self {
             holder: Some(node.into()),
+            removals,
             predecessors: List::truncated(basis.own_predecessors(node).chain(earlier)),
         }
     }
@@ -110,7 +122,8 @@ impl Replacement {
         let mut next = || parts.next().and_then(base32::decode).unwrap_or_default();
         let (predecessors, holder) = (next(), next());
         Self {
-            holder: holder.try_into().ok().map(Holder),
+            holder: holder.first_chunk().copied().map(Holder),
+            removals: holder.get(size_of::<Holder>()).copied().unwrap_or(0),
             predecessors: List::truncated(
                 predecessors.as_chunks().0.iter().map(|it| Predecessor(*it)),
             ),
@@ -122,7 +135,12 @@ impl fmt::Display for Replacement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let predecessors = Vec::from_iter(self.predecessors.iter().flat_map(|it| it.0));
         f.write_str(&base32::encode(&predecessors))?;
-        (self.holder.iter()).try_for_each(|it| write!(f, ".{}", base32::encode(&it.0)))
+        let Some(Holder(holder)) = self.holder else {
+            return Ok(());
+        };
+        let removals = Some(self.removals).filter(|it| *it > 0);
+        let field = [&holder, removals.as_slice()].concat();
+        write!(f, ".{}", base32::encode(&field))
     }
 }
 

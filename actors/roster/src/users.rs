@@ -140,12 +140,17 @@ impl Roster {
         let held = holder.and_then(|it| Some((it, self.members.credential(it)?)));
         let name = match held {
             Some((peer, held)) => {
-                let replacement = Replacement::of(peer, held, self.node.is_owner());
+                let replacement = self.terms_for(peer, held);
                 mark.continued(person, &replacement, person, &Inviters::default())
             }
             None => mark.name(person),
         };
         Ok(NewTicket::new(name, expires, controls))
+    }
+
+    fn terms_for(&self, peer: NodeId, held: &Credential) -> Replacement {
+        let removals = self.gate.revoked().removals_of(peer.into());
+        Replacement::of(peer, held, self.node.is_owner(), removals)
     }
 
     /// A ticket with no more rights and no later expiry than the member's current one.
@@ -161,7 +166,7 @@ impl Roster {
         } else {
             Mark::Plain
         };
-        let replacement = Replacement::of(peer, held, self.node.is_owner());
+        let replacement = self.terms_for(peer, held);
         // Only a name that a member chose is not an account.
         let account = Some(self.account_of(held)).filter(|it| *it != held.person());
         let account = account.unwrap_or_else(|| person.clone());

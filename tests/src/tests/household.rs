@@ -1030,6 +1030,47 @@ fn a_co_owner_stays_if_another_owner_has_removed_it_meanwhile() {
 }
 
 #[test]
+fn a_removal_holds_although_the_owners_know_different_tickets() {
+    let [mut anna, mut kim, mac, pc] = two_owners();
+    let start_kim = switch_off(&mut kim);
+    let gils = link(&mac, "gil");
+    let (mut pad, phone) = (joined("pad", &gils), joined("phone", &gils));
+    wait_for_role(&anna, "gil/pad", "controller");
+    wait_for_role(&mac, "gil/phone", "controller");
+    let start_anna = switch_off(&mut anna);
+    out(&mac, &["remove", "gil/phone"]);
+    let mut kim = start_kim();
+    wait_for_role(&kim, "gil/pad", "controller");
+    out(&kim, &["remove", "ben/mac", "--keep-guests"]);
+    out(&kim, &["remove", "gil/pad"]);
+    let [start_kim, start_pad] = [&mut kim, &mut pad].map(switch_off);
+    drop((mac, pc, phone));
+    let anna = start_anna();
+    let removal = json_of(&anna, &["remove", "ben/mac", "--keep-guests"]);
+    let _kim = start_kim();
+    until("Anna has heard of it", || {
+        !out(&anna, &["members"]).contains("gil/pad")
+    });
+    cannot_return(&anna, &start_pad(), &code_for(&removal, "gil/pad"));
+}
+
+#[test]
+fn a_computer_that_is_invited_again_survives_a_replacement() {
+    let anna = anna();
+    let mac = joined("mac", &link(&anna, "ben"));
+    out(&anna, &["remove", "ben/mac"]);
+    let bens = link(&anna, "ben");
+    out(&mac, &["join", &bens]);
+    let pc = joined("pc", &bens);
+    assert_eq!(
+        json_of(&anna, &["remove", "ben/pc"])["stayed"],
+        json!(["ben/mac"])
+    );
+    wait_for_refusal(&pc);
+    until("it is served", || ask(&mac).status == 200);
+}
+
+#[test]
 fn a_removal_holds_against_a_replacement_of_a_replacement() {
     let [mut anna, mut kim, mut mac, _pc] = two_owners();
     let gils = link(&mac, "gil");

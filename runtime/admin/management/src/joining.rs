@@ -3,13 +3,14 @@
 use crate::NotJoined;
 use driver_store::{Database, Home, HomeError, Membership, load_or_create};
 use kernel::Signer;
-use membership::TicketFault;
+use membership::{Revocations, TicketFault};
 use messages::gossip_store::Setting;
-use messages::ports::store::{Key, Table};
+use messages::ports::store::{Asker, Table};
 use messages::roster::Contact;
 use messages::wire::Deny;
 use messages::{
-    Accepting, Grant, Label, NodeId, Right, Ticket, TicketError, Wall, Welcome, network_of,
+    Accepting, Grant, Label, NodeId, Right, Ticket, TicketError, TicketKey, Wall, Welcome,
+    network_of,
 };
 use std::path::Path;
 
@@ -110,26 +111,25 @@ pub fn store_membership(
     if is_too_late(membership, &database.memberships()?, now) {
         return Err(NotJoined::Closed);
     }
-    let credential = &membership.credential;
-    let (replaced, inviters) = (credential.replacement().predecessors, credential.inviters());
-    let groups = replaced.iter().map(|it| it.key()).chain(inviters.keys());
-    let groups = groups.filter(|_| !credential.rank().is_owner());
-    let tickets = credential
-        .ticket()
-        .into_iter()
-        .chain(credential.own_ticket());
-    for ticket in tickets.chain(groups) {
-        let revocation = Key {
-            network: membership.network(),
-            table: Table::Revoked,
-            row: ticket.0.to_vec().into(),
-        };
-        if database.row(&revocation)?.is_some() {
-            return Err(NotJoined::Revoked);
-        }
+    if is_revoked(database, membership)? {
+        return Err(NotJoined::Revoked);
     }
     close_community(database, text)?;
     Ok(database.join(membership)?)
+}
+
+/// Whether the stored revocations void a membership.
+fn is_revoked(database: &Database, membership: &Membership) -> Result<bool, HomeError> {
+    let mut revoked = Revocations::default();
+    for (key, value) in database.load(Asker::Roster(membership.network()))? {
+        if key.table == Table::Revoked
+            && let (Ok(ticket), Some(record)) =
+                (key.row[..].try_into(), messages::read_whole(&value))
+        {
+            revoked.add(TicketKey(ticket), &record);
+        }
+    }
+    Ok(revoked.voids(&membership.credential))
 }
 
 /// Comes before a membership is stored. If the text that gave it is a community's, the node serves

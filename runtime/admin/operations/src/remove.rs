@@ -13,7 +13,7 @@ use crate::tickets::ticket_rows;
 use messages::ports::control::TicketRow;
 use messages::roster::Offer;
 use messages::steward::{Renewal, Renewed};
-use messages::{MemberFact, Name, NodeId, Rank, TicketKey};
+use messages::{Holder, MemberFact, Name, NodeId, Rank, TicketKey};
 pub use plan::Obstacle;
 use plan::{Membership, RemovalPlan, Whom};
 use schemars::JsonSchema;
@@ -170,9 +170,10 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
     );
     let person = key_of_person(&network, &whom)?;
     tickets.extend(person);
-    // The key of a person voids their replacements too.
+    // An owner who misses this removal may give them replacements. A person's key voids those too.
     let unnamed = plan.removed.iter().filter(|_| person.is_none());
-    tickets.extend(plan.replacements(&known, unnamed.chain(&going).copied()));
+    let random = crate::random()?;
+    tickets.extend((unnamed.chain(&going)).map(|it| Holder::from(it.node).key(random)));
     let report = change_members(node, network.id, &renewals, &tickets)?;
     let name = |member: &&MemberFact| network.names.node(member.node);
     let removed = plan.removed.iter().chain(&going).map(name);

@@ -3,7 +3,8 @@
 use crate::verify::{guests_of, right_of};
 use crate::{BY_CONTROLLER_MAX, ISSUED_MAX};
 use messages::{
-    Credential, Grant, Inviters, Mark, Micros, Origin, Replacement, SignedRecord, TicketKey, Wall,
+    Credential, Grant, Holder, Inviters, Mark, Micros, Origin, Replacement, SignedRecord,
+    TicketKey, Wall,
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -25,7 +26,7 @@ pub struct Revocations {
     records: Records,
     /// How many revocations controllers published, by the ticket that makes them controllers.
     by_right: BTreeMap<TicketKey, usize>,
-    /// The guests whom controllers have ended, as [`guests_of`] gives them.
+    /// The guests and holders whom controllers have ended, as [`guests_of`] gives them.
     guests: BTreeSet<[TicketKey; 2]>,
 }
 
@@ -78,27 +79,45 @@ impl Revocations {
         }
         let hosts = Vec::from_iter(credential.inviters().keys());
         let grants = [credential.joined(), credential.by_owner()].into_iter();
-        let mut replaced =
-            (grants.flatten()).flat_map(|it| it.grant.grant.replacement().predecessors.into_vec());
+        let is_ended = |(at, host): (usize, &TicketKey)| {
+            let mut above = hosts[at + 1..].iter();
+            self.contains(host) || above.any(|by| self.guests.contains(&[*by, *host]))
+        };
         self.ends_person(credential)
-            || (0..hosts.len()).any(|at| self.ends_key(hosts[at], &hosts[at + 1..]))
-            || replaced.any(|it| self.ends_key(it.key(), &hosts))
+            || hosts.iter().enumerate().any(is_ended)
+            || (grants.flatten()).any(|it| self.ends_holder(&it.grant.grant.name, &hosts))
     }
 
-    /// Whether an owner has revoked a key that stands for a group, or one of these inviters has.
-    fn ends_key(&self, key: TicketKey, inviters: &[TicketKey]) -> bool {
-        self.contains(&key) || inviters.iter().any(|by| self.guests.contains(&[*by, key]))
+    /// Whether a grant is a replacement whose issuer had missed a removal of its holder, by an
+    /// owner or by one of these inviters.
+    fn ends_holder(&self, name: &str, inviters: &[TicketKey]) -> bool {
+        let terms = Replacement::in_name(name);
+        terms.holder.is_some_and(|holder| {
+            let (first, last) = holder.keys().into_inner();
+            let by = |by: &TicketKey| self.guests.range([*by, first]..=[*by, last]).count();
+            let count =
+                self.records.range(holder.keys()).count() + inviters.iter().map(by).sum::<usize>();
+            count.min(u8::MAX.into()) > terms.removals.into()
+        })
+    }
+
+    /// How many removals of a computer are known, whoever has made them.
+    #[must_use]
+    pub fn removals_of(&self, holder: Holder) -> u8 {
+        let keys = holder.keys();
+        let by_controllers = self
+            .guests
+            .iter()
+            .filter(|[_, it]| keys.contains(it))
+            .count();
+        u8::try_from(self.records.range(keys).count() + by_controllers).unwrap_or(u8::MAX)
     }
 
     /// Whether an owner's ticket of this name replaces that of a removed computer, and is not
     /// revoked itself. A co-owner stays in any case: it has the network's key.
     #[must_use]
     pub fn is_void_replacement(&self, ticket: TicketKey, name: &str) -> bool {
-        let replaced = Replacement::in_name(name).predecessors;
-        let inviters = || Vec::from_iter(Inviters::in_name(name).keys());
-        replaced
-            .iter()
-            .any(|it| self.ends_key(it.key(), &inviters()))
+        self.ends_holder(name, &Vec::from_iter(Inviters::in_name(name).keys()))
             && !self.contains(&ticket)
             && !matches!(Mark::of(name), Mark::CoOwner | Mark::Founder)
     }

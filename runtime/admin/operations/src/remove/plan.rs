@@ -141,43 +141,6 @@ impl<'a> RemovalPlan<'a> {
         came_through(&member.inviters, &self.hosts, None)
     }
 
-    /// The keys that void a replacement for those who go, from an owner who has missed this
-    /// removal. That owner may know them by an earlier ticket.
-    pub(super) fn replacements<'m>(
-        &self,
-        known: &Membership<'_>,
-        going: impl Iterator<Item = &'m MemberFact>,
-    ) -> BTreeSet<TicketKey> {
-        let mut all = Vec::new();
-        for member in going {
-            let of_it = |ticket| Predecessor::new(member.node, ticket);
-            // A controller could name a bystander's in its guest's ticket, and so in a successor.
-            let Basis {
-                own,
-                by_owner,
-                origin,
-            } = member.basis;
-            if own == by_owner && origin.is_none() {
-                all.extend(&member.predecessors);
-            }
-            all.extend(
-                replaced_tickets(member, &known.revoked)
-                    .into_iter()
-                    .map(of_it),
-            );
-            let ended =
-                earlier_of(member).filter(|it| self.tickets.iter().any(|key| it.depends_on(*key)));
-            for basis in ended.chain([&member.basis]) {
-                // A controller has room for few revocations, and knows what it has replaced itself.
-                match known.me.rank.is_owner() {
-                    true => all.extend(basis.as_predecessor(member.node)),
-                    false => all.extend(basis.invitation().map(of_it)),
-                }
-            }
-        }
-        all.into_iter().map(Predecessor::key).collect()
-    }
-
     /// Adds the earlier tickets of the removed and of the guests who go. Others who depend on those
     /// have done nothing but share a link, so they stay.
     pub(super) fn end_earlier_links(
@@ -476,27 +439,6 @@ mod tests {
             assert_eq!(plan.guests, [&others[1]]);
             assert_eq!(Vec::from_iter(plan.hosts), [11, 20].map(key));
         }
-    }
-
-    #[test]
-    fn a_removal_voids_only_the_replacements_of_those_who_go() {
-        let mut others = [member(1, "gil", Rank::Guest, [11, 30])];
-        let own = Predecessor::new(others[0].node, key(20));
-        let foreign = Predecessor::new(NodeId([9; 32]), key(20));
-        others[0].predecessors = vec![own, foreign];
-        let me = member(0, "anna", Rank::Founder, [10, 10]);
-        let known = Membership {
-            revoked: vec![key(20)],
-            ..known(&me, &others)
-        };
-        let plan = RemovalPlan::new(&known, &Whom::Computer(others[0].node), &[]).unwrap();
-        let keys = plan.replacements(&known, others.iter());
-        assert!(keys.contains(&own.key()) && !keys.contains(&foreign.key()));
-        let mut by_owner = member(1, "gil", Rank::Controller, [12, 12]);
-        let unseen = Predecessor::new(by_owner.node, key(21));
-        by_owner.predecessors = vec![unseen];
-        let keys = plan.replacements(&known, [&by_owner].into_iter());
-        assert!(keys.contains(&unseen.key()));
     }
 
     #[test]
