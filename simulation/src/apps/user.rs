@@ -33,6 +33,8 @@ pub(super) enum Next {
     Write(ChatId, String),
     Collect(ChatId, u64, String),
     Delete(ChatId),
+    /// Without a link a deletion holds for this disk alone, even if one is made before it is saved.
+    CheckWasLinked(ChatId),
     CheckSaved(ChatId),
     CheckLinked(ChatId),
     Deleted(ChatId),
@@ -99,14 +101,18 @@ impl Actor for User {
                 note(ctx, &Note::Collect(chat, ticket, text), None)
             }
             (Some(Next::Delete(chat)), _) if ticket.is_ok() => {
-                ask(ctx, Request::Delete(chat), Some(Next::CheckSaved(chat)))
+                ask(ctx, Request::Delete(chat), Some(Next::CheckWasLinked(chat)))
             }
-            (Some(Next::CheckSaved(chat)), Ok(Ok(_))) => {
+            (Some(Next::CheckWasLinked(chat)), Ok(Ok(_))) => {
+                ask(ctx, Request::Names, Some(Next::CheckSaved(chat)))
+            }
+            (Some(Next::CheckSaved(chat)), Ok(Ok(Answer::Names(all)))) if !all.is_empty() => {
                 ask(ctx, Request::IsSaved, Some(Next::CheckLinked(chat)))
             }
             (Some(Next::CheckLinked(chat)), Ok(Ok(Answer::Done))) => {
                 ask(ctx, Request::Names, Some(Next::Deleted(chat)))
             }
+            (Some(Next::CheckSaved(chat)), _) => note(ctx, &Note::Deleted(chat, false), None),
             (Some(Next::CheckLinked(chat) | Next::Deleted(chat)), answer) => {
                 let is_linked = matches!(answer, Ok(Ok(Answer::Names(all))) if !all.is_empty());
                 note(ctx, &Note::Deleted(chat, is_linked), None);
