@@ -213,8 +213,7 @@ fn an_own_file_without_the_projector_does_not_replace_a_copy() {
     out(&ben, &["models", "load", own.to_str().unwrap(), "--wait"]);
     let friend = Node::serve(&Folder::new(), &["--join", &ticket(&ben)]);
     friend.wait_for_peers(1);
-    run(&friend, &["pull", "smolvlm"]);
-    assert!(!out(&friend, &["list"]).contains("smolvlm"));
+    assert!(!run(&friend, &["pull", "smolvlm"]).status.success());
     owner.kill();
     out(&ben, &["network", "set", "disk-budget", "off"]);
     out(&ben, &["stop"]);
