@@ -1055,6 +1055,31 @@ fn a_removal_holds_although_the_owners_know_different_tickets() {
 }
 
 #[test]
+fn a_missed_removal_holds_after_a_members_removal_and_under_another_name() {
+    let [mut anna, mut kim, mac, pc] = two_owners();
+    let mut pad = joined("pad", &link(&mac, "gil"));
+    out(&mac, &["remove", "gil/pad"]);
+    let gils = link(&anna, "gil");
+    out(&pad, &["join", &gils]);
+    let phone = joined("phone", &gils);
+    wait_for_role(&kim, "gil/pad", "controller");
+    wait_for_role(&kim, "gil/phone", "controller");
+    let start_kim = switch_off(&mut kim);
+    rejoin(&anna, &pad, "bob");
+    let start_pad = switch_off(&mut pad);
+    drop((mac, pc, phone));
+    out(&anna, &["remove", "bob"]);
+    let start_anna = switch_off(&mut anna);
+    let kim = start_kim();
+    let removal = json_of(&kim, &["remove", "gil/phone"]);
+    let anna = start_anna();
+    until("Kim has heard of it", || {
+        !out(&kim, &["members"]).contains("gil/")
+    });
+    cannot_return(&anna, &start_pad(), &code_for(&removal, "gil/pad"));
+}
+
+#[test]
 fn a_computer_that_is_invited_again_survives_a_replacement() {
     let anna = anna();
     let mac = joined("mac", &link(&anna, "ben"));

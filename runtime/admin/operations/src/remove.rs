@@ -170,8 +170,12 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
     );
     let person = key_of_person(&network, &whom)?;
     tickets.extend(person);
-    // An owner who misses this removal may give them replacements. A person's key voids those too.
-    let unnamed = plan.removed.iter().filter(|_| person.is_none());
+    // An owner who misses this removal may give them replacements. A person's key voids those too,
+    // unless that owner knows the computer by an earlier ticket with another name.
+    let unnamed = plan
+        .removed
+        .iter()
+        .filter(|it| person.is_none() || !it.earlier.is_empty());
     let random = crate::random()?;
     tickets.extend((unnamed.chain(&going)).map(|it| Holder::from(it.node).key(random)));
     let report = change_members(node, network.id, &renewals, &tickets)?;

@@ -95,13 +95,15 @@ impl Revocations {
         terms.holder.is_some_and(|holder| {
             let (first, last) = holder.keys().into_inner();
             let by = |by: &TicketKey| self.guests.range([*by, first]..=[*by, last]).count();
-            let count =
-                self.records.range(holder.keys()).count() + inviters.iter().map(by).sum::<usize>();
-            count.min(u8::MAX.into()) > terms.removals.into()
+            let by_owners = self.records.range(holder.keys()).count();
+            let known = counts(by_owners, inviters.iter().map(by).sum());
+            [0x0f, 0xf0]
+                .iter()
+                .any(|it| known & it > terms.removals & it)
         })
     }
 
-    /// How many removals of a computer are known, whoever has made them.
+    /// The known removals of a computer, as its replacement states them.
     #[must_use]
     pub fn removals_of(&self, holder: Holder) -> u8 {
         let keys = holder.keys();
@@ -110,7 +112,7 @@ impl Revocations {
             .iter()
             .filter(|[_, it]| keys.contains(it))
             .count();
-        u8::try_from(self.records.range(keys).count() + by_controllers).unwrap_or(u8::MAX)
+        counts(self.records.range(keys).count(), by_controllers)
     }
 
     /// Whether an owner's ticket of this name replaces that of a removed computer, and is not
@@ -246,6 +248,12 @@ impl Revocations {
             "revocations that nobody counts"
         );
     }
+}
+
+/// Half a byte each, so that a controller's removal cannot stand in for an owner's that was missed.
+fn counts(by_owners: usize, by_controllers: usize) -> u8 {
+    let [low, high] = [by_owners, by_controllers].map(|it| it.min(15) as u8);
+    high << 4 | low
 }
 
 /// Revocations of the owner's that a node keeps: every ticket that an owner may have issued.
