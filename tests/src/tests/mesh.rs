@@ -56,13 +56,15 @@ fn a_revoked_ticket_cuts_its_holder_at_once_and_for_good() {
     let shown = out(&b, &["status"]);
     assert!(shown.contains("\n           refused: "), "{shown}");
     a.wait_for_peers(0);
+    // A holder that has heard of the revocation may be the first to end a session.
+    let unaware = Node::serve(&Folder::new(), &["--join", &invitation]);
     let ends = [
         (&home_a, "a peer is not admitted"),
-        (&home_b, "a peer does not admit this node"),
+        (&home_b, "you were removed from the network"),
+        (&unaware.home, "a peer does not admit this node"),
     ];
     for (home, line) in ends {
-        let log = home.log();
-        assert!(log.contains(line), "{line}: {log}");
+        crate::until(line, || home.log().contains(line));
     }
     // A new ticket renews the membership of the running node.
     out(&b, &["join", &ticket(&a)]);

@@ -21,7 +21,11 @@ fn member(home: &Folder, owner: &Node) -> Node {
 }
 
 fn availability(node: &Node) -> Value {
-    json_of(node, &["models"])["availability"][0].clone()
+    let models = json_of(node, &["models"]);
+    let mut all = models["availability"].as_array().into_iter().flatten();
+    // Some tests load the built-in model beside the one that is kept.
+    let kept = all.find(|it| it["name"] != "builtin");
+    kept.cloned().unwrap_or_default()
 }
 
 fn wait_for_copies(node: &Node, count: usize, lost: &str) -> Vec<String> {
