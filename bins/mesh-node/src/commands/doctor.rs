@@ -322,6 +322,9 @@ fn of_device(device: DeviceId, fact: &DeviceFact, files: &[ModelFact]) -> Findin
         ok(&about, "ready")
     } else if fact.is_loading {
         warning(&about, said, "Wait for the model to load.")
+    } else if files.iter().any(|file| file.state == ModelState::Loading) {
+        // The device still gives the reason why it stopped serving.
+        warning(&about, "loading", "Wait for the model to load.")
     } else if !files.is_empty() && files.iter().all(is_unloaded) {
         warning(
             &about,

@@ -221,6 +221,8 @@ fn each_model_of_a_device_has_a_finding_of_its_own() {
             (FactKey::Engine(DeviceId(1)), models),
         ])
     };
+    let reloading = found(false, &[(ModelState::Loading, "reading the model, 0 %")]);
+    assert!(reloading.iter().all(|it| it.0 == Level::Warning));
     let part = "3 of 9 layers on CUDA0, for lack of memory";
     let models = [
         (ModelState::Failed, "no file"),
