@@ -33,6 +33,9 @@ build() { # build NAME PROGRAM [OPTION...]
 # ggml's own code is only compared with, and compiles sooner this way.
 quick=(-DCMAKE_C_FLAGS_RELEASE=-O1 -DCMAKE_CXX_FLAGS_RELEASE=-O1)
 arm=("${quick[@]}" -DCMAKE_SYSTEM_NAME=Linux -DCMAKE_SYSTEM_PROCESSOR=aarch64 -DGGML_NATIVE=OFF)
+# ggml's own header has static functions that clang calls unused.
+clang=(-DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++ -DGGML_OPENMP=OFF
+  -DOURS=-Wno-unused-function)
 # With -O3, instrumenting the unrolled matrix kernel takes many minutes.
 sanitizers="-DOURS=-O1 -g1 -fsanitize=address,undefined -fno-sanitize-recover=all"
 for part in "$@"; do
@@ -58,8 +61,7 @@ for part in "$@"; do
       TSAN_OPTIONS=halt_on_error=1 "$folder/threads/check" 0 40
       ;;
     clang)
-      build clang check "${quick[@]}" -DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++ \
-        -DGGML_OPENMP=OFF
+      build clang check "${quick[@]}" "${clang[@]}"
       "$folder/clang/check" 0 200
       ;;
     arm)
@@ -68,8 +70,8 @@ for part in "$@"; do
       qemu-aarch64 -L /usr/aarch64-linux-gnu "$folder/arm/check" 0 60
       ;;
     arm-clang)
-      build arm-clang check "${arm[@]}" -DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++ \
-        -DCMAKE_{C,CXX,ASM}_COMPILER_TARGET=aarch64-linux-gnu -DGGML_OPENMP=OFF
+      build arm-clang check "${arm[@]}" "${clang[@]}" \
+        -DCMAKE_{C,CXX,ASM}_COMPILER_TARGET=aarch64-linux-gnu
       qemu-aarch64 -L /usr/aarch64-linux-gnu "$folder/arm-clang/check" 0 60
       ;;
     programs) build programs all ;;
