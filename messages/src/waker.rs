@@ -46,8 +46,17 @@ pub struct Sleeper {
     pub node: NodeId,
     pub name: Name,
     pub models: Vec<ModelAdvert>,
-    /// Whether the member is slow to wake or failed to wake last time. It may be powered off.
-    pub is_late: bool,
+    pub prospect: Prospect,
+}
+
+/// How likely a member is to wake, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Prospect {
+    /// It is being woken, and should be back by now. It may be powered off.
+    Overdue,
+    /// It failed to wake last time.
+    Doubtful,
+    Good,
 }
 
 /// An offline member whose owner lets others wake it.

@@ -239,14 +239,13 @@ impl Router {
             self.want_providers(now, query, matches!(why, NoRoute::Busy { .. }), out);
         }
         if let Err(why) = &mut verdict
-            && let Some(sleeper) = self.table.sleeper_for(query, why)
+            && let sleepers @ [first, ..] = &self.table.sleepers_for(query, why)[..]
         {
             kernel::sometimes!(true, "router: only a sleeping computer has the model");
-            out.tell(Message::Waker(waker::Input::Wanted(
-                sleeper.network,
-                sleeper.node,
-            )));
-            *why = NoRoute::Asleep(sleeper.name.clone());
+            for it in sleepers {
+                out.tell(Message::Waker(waker::Input::Wanted(it.network, it.node)));
+            }
+            *why = NoRoute::Asleep(first.name.clone());
         }
         let choice = verdict.map(Box::new);
         let routed = request_proxy::Input::Routed {

@@ -4,8 +4,9 @@ use crate::choose::{ModelSelector, bar};
 use crate::names::{Locality, Validity};
 use crate::table::Table;
 use messages::router::{NoRoute, Query, Via, Wake};
-use messages::waker::Sleeper;
+use messages::waker::{Prospect, Sleeper};
 use messages::{Compute, List, ModelAdvert};
+use std::cmp::Reverse;
 
 impl Table {
     pub(crate) fn set_sleepers(&mut self, mut sleepers: Vec<Sleeper>) {
@@ -23,17 +24,17 @@ impl Table {
         }
     }
 
-    /// Picks the computer to wake for an unroutable request. The choice is stable until that
-    /// computer is overdue.
-    pub(crate) fn sleeper_for(&self, query: &Query, why: &NoRoute) -> Option<&Sleeper> {
+    /// The computers to wake for an unroutable request, the likeliest first. That is one, until it
+    /// is overdue. Then it is all: trying each in turn would outlast the client's patience.
+    pub(crate) fn sleepers_for(&self, query: &Query, why: &NoRoute) -> Vec<&Sleeper> {
         let Wake::AllBut(spared) = &query.wake else {
-            return None;
+            return Vec::new();
         };
         if self.sleepers.is_empty()
             || query.waits_at.is_some()
             || matches!(why, NoRoute::Busy { .. })
         {
-            return None;
+            return Vec::new();
         }
         let meaning = ModelSelector::of(self, query);
         let fits = |advert: &ModelAdvert| match query.auto {
@@ -41,16 +42,19 @@ impl Table {
             Some(_) | None => meaning.fits(advert),
         };
         if self.has_awake(query, fits) {
-            return None;
+            return Vec::new();
         }
         let offers =
             (self.sleepers.iter()).filter(|it| self.is_asleep(it) && !spared.contains(&it.node));
         let offers = offers.flat_map(|it| it.models.iter().map(move |advert| (it, advert)));
         let able = offers.filter(|(it, advert)| fits(advert) && can_take(query, it, advert));
-        let quality = |advert| query.auto.as_ref().map(|auto| auto.quality(advert));
-        let best =
-            able.max_by_key(|(it, advert)| (!it.is_late, quality(advert), advert.context, it.node));
-        best.map(|(sleeper, _)| sleeper)
+        let quality = |advert: &ModelAdvert| query.auto.as_ref().map(|auto| auto.quality(advert));
+        let mut able = Vec::from_iter(able);
+        able.sort_by_key(|(it, of)| Reverse((it.prospect, quality(of), of.context, it.node)));
+        let has_waited = able.iter().any(|(it, _)| it.prospect == Prospect::Overdue);
+        let mut sleepers = Vec::from_iter(able.into_iter().map(|(it, _)| it));
+        sleepers.truncate(if has_waited { usize::MAX } else { 1 });
+        sleepers
     }
 
     /// Whether an online computer could still serve the request, even if it just rejected it or is

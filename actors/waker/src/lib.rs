@@ -11,7 +11,7 @@
 //! except sessions, and for the catalog publishers.
 //!
 //! # Output
-//! To the router: the wakeable members and which are overdue, so that it tries others first. To the
+//! To the router: the wakeable members and which are overdue, so that it wakes the others. To the
 //! observer: the offline ones. To the publishers: the cards.
 //!
 //! Each round of a wake sends a magic packet on every LAN shared with the sleeper and tells the

@@ -3,7 +3,7 @@
 use kernel::{Deadline, Outbox};
 use messages::lan::{Card, Mac, MemberLocation, Subnet};
 use messages::ports::lan;
-use messages::waker::{Sleep, Sleeper, SleeperFact, WAKE_WAIT};
+use messages::waker::{Prospect, Sleep, Sleeper, SleeperFact, WAKE_WAIT};
 use messages::{Message, Micros, Mono, NetworkId, NodeId, peer_session, roster};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -193,16 +193,17 @@ impl Sleepers {
             node: it.node,
             name: it.name.clone(),
             models: it.wakes_for.clone(),
-            is_late: self.is_late(it.node),
+            prospect: self.prospect(it.node),
         };
         offered.map(sleeper).collect()
     }
 
-    fn is_late(&self, node: NodeId) -> bool {
-        let is_slow = |wake: &Wake| wake.next_round + WAKE_MAX >= wake.until + LATE + ROUND;
-        // A member that failed before gets another chance while others are slow.
-        let is_doubted = || self.failures.contains_key(&node) && !self.wakes.values().any(is_slow);
-        self.wakes.get(&node).map_or_else(is_doubted, is_slow)
+    fn prospect(&self, node: NodeId) -> Prospect {
+        match self.wakes.get(&node) {
+            Some(it) if it.next_round + WAKE_MAX >= it.until + LATE + ROUND => Prospect::Overdue,
+            None if self.failures.contains_key(&node) => Prospect::Doubtful,
+            Some(_) | None => Prospect::Good,
+        }
     }
 
     pub(crate) fn facts(&self, own: &[Card]) -> Vec<SleeperFact> {

@@ -3,6 +3,7 @@
 use super::*;
 use kernel::{Bench, Effect, Exit, Harness, scripted, told};
 use messages::lan::{Mac, MemberLocation, Subnet};
+use messages::waker::Prospect::{Doubtful, Good, Overdue};
 use messages::waker::Sleep;
 use messages::{NodeId, Wall, peer_session};
 
@@ -89,18 +90,16 @@ fn resends_packet_every_five_seconds_until_awake() {
 }
 
 #[test]
-fn sleeper_is_late_from_twenty_seconds_until_seen() {
+fn sleeper_is_overdue_after_twenty_seconds_and_then_doubted_until_seen() {
     let mut bench = waker(&[member(1, 0, false)]);
-    let is_late = |bench: &Bench<Waker>| bench.actor.offered.as_ref().unwrap()[0].is_late;
+    let prospect = |bench: &Bench<Waker>| bench.actor.offered.as_ref().unwrap()[0].prospect;
     bench.tell(WANTED);
-    bench.wait(Micros::from_secs(19));
-    assert!(!is_late(&bench));
-    for seconds in [2, 200] {
+    for (seconds, expected) in [(19, Good), (2, Overdue), (200, Doubtful)] {
         bench.wait(Micros::from_secs(seconds));
-        assert!(is_late(&bench));
+        assert_eq!(prospect(&bench), expected);
     }
     bench.tell(network(&[member(1, 0, true)]));
-    assert!(!is_late(&bench));
+    assert_eq!(prospect(&bench), Good);
 }
 
 #[test]
@@ -110,17 +109,17 @@ fn retries_failed_sleeper_when_another_is_late() {
         ..member(2, 0, false)
     };
     let mut bench = waker(&[member(1, 0, false), other.clone()]);
-    let late = |bench: &Bench<Waker>| {
-        Vec::from_iter(bench.actor.offered.iter().flatten().map(|it| it.is_late))
+    let prospects = |bench: &Bench<Waker>| {
+        Vec::from_iter(bench.actor.offered.iter().flatten().map(|it| it.prospect))
     };
     bench.tell(WANTED);
     bench.wait(Micros::from_secs(200));
     bench.tell(Input::Wanted(NETWORK, other.node));
-    assert_eq!(late(&bench), [true, false]);
+    assert_eq!(prospects(&bench), [Doubtful, Good]);
     bench.wait(Micros::from_secs(21));
-    assert_eq!(late(&bench), [false, true]);
+    assert_eq!(prospects(&bench), [Doubtful, Overdue]);
     bench.tell(WANTED);
-    assert_eq!(late(&bench), [false, true]);
+    assert_eq!(prospects(&bench), [Good, Overdue]);
 }
 
 #[test]

@@ -2,17 +2,20 @@
 
 use super::*;
 use messages::router::{Auto, Wake};
-use messages::waker::{self, Sleeper};
+use messages::waker::{self, Prospect, Sleeper};
 
-pub(super) fn asleep(number: u8, models: &[ModelAdvert]) -> Input {
-    let (name, models) = ("tower".into(), models.to_vec());
-    Input::Sleepers(vec![Sleeper {
+fn sleeper(number: u8, models: &[ModelAdvert], prospect: Prospect) -> Sleeper {
+    Sleeper {
         network: NETWORK,
         node: node(number),
-        name,
-        models,
-        is_late: false,
-    }])
+        name: "tower".into(),
+        models: models.to_vec(),
+        prospect,
+    }
+}
+
+pub(super) fn asleep(number: u8, models: &[ModelAdvert]) -> Input {
+    Input::Sleepers(vec![sleeper(number, models, Prospect::Good)])
 }
 
 /// A router in the routing phase, where node 5 is asleep and serves "big".
@@ -132,4 +135,17 @@ fn does_not_wake_while_online_provider_may_serve() {
         wakes(&mut rig, query(3, "big")),
         "its session has not ended yet"
     );
+}
+
+#[test]
+fn wakes_all_others_once_one_is_overdue() {
+    let (mut rig, big) = (rig(), [advert("big", 4, "a")]);
+    for (first, expected) in [(Prospect::Doubtful, 1), (Prospect::Overdue, 3)] {
+        let all = [(5, first), (6, Prospect::Good), (7, Prospect::Good)];
+        let all = all.map(|(number, prospect)| sleeper(number, &big, prospect));
+        rig.tell(Input::Sleepers(all.to_vec()));
+        let effects = rig.ask(query(1, "big"));
+        let wanted = kernel::told!(&effects, Message::Waker(waker::Input::Wanted(_, it)) => *it);
+        assert_eq!(wanted.count(), expected);
+    }
 }
