@@ -90,6 +90,9 @@ pub enum Input {
     Depart,
     /// From the waker: the network cards that may be published to members.
     Cards(crate::lan::Cards),
+    /// From the roster: more revocations that the disk has refused, to hand to its successor. An
+    /// empty list says that all have been written.
+    Unwritten(Vec<crate::SignedRecord>),
 }
 
 impl Input {
@@ -104,6 +107,7 @@ impl Input {
             | Self::Names(..)
             | Self::Held(..)
             | Self::Cards(_)
+            | Self::Unwritten(_)
             | Self::Signaler
             | Self::Leave
             | Self::Depart => Class::Control,

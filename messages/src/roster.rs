@@ -155,6 +155,8 @@ pub enum Input {
     Load(Load),
     /// From the catalog publisher: the value of this node's capabilities record.
     Own(Bytes),
+    /// From the catalog publisher: the revocations that an earlier roster could not write.
+    Unwritten(Vec<SignedRecord>),
     /// From the control socket or the steward, or from the transport when a code expires unused.
     Admin {
         /// Matches the response to the request.
@@ -275,6 +277,7 @@ impl Input {
             | Self::Offers(_)
             | Self::Serves(..)
             | Self::Own(_)
+            | Self::Unwritten(_)
             | Self::Admin { .. }
             | Self::Signaler
             | Self::Unanswered(_)

@@ -3,7 +3,8 @@
 //! # Role
 //! Collects each device's models and load, the owner's sharing setting and the node's addresses.
 //! Publishes them immediately to peer sessions via the roster, and as records for all members.
-//! There is one publisher per network.
+//! There is one publisher per network. It also keeps the revocations that the roster cannot write,
+//! and hands them to the roster's successor: a full disk and a crash must not let anyone back in.
 //!
 //! # Inputs
 //! `catalog_publisher::Input`: models and load from workers, the owner's setting from the gossip
@@ -31,6 +32,7 @@
 //! | Held          | serves, later all      | serves, later all        | serves, later own        |
 //! | Names         | later all              | later own                | later own                |
 //! | Cards         | later all              | later own                | ·                        |
+//! | Unwritten     | ·                      | ·                        | ·                        |
 //! | Depart        | later all              | later own                | later own                |
 //! | Reached       | later all              | later all                | later own                |
 //! | Signaler      | later all, names       | later names              | ·                        |
@@ -64,9 +66,10 @@ use kernel::{Ctx, Deadline, Exit, Failure, Machine, Outbox, Signal, View};
 use messages::catalog_publisher::{Input, Seed};
 use messages::gossip_store::Fact;
 use messages::ports::nostr::{Lent, ServedModels};
-use messages::{Address, List, Message, Micros, Mono, Now};
+use messages::{Address, List, Message, Micros, Mono, Now, SignedRecord};
 use messages::{gossip_store, inference_worker, lender, relay_signaler, roster};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// Advertises this node's models to one network.
 #[derive(Debug, Serialize, Deserialize)]
@@ -82,6 +85,8 @@ pub struct CatalogPublisher {
     own: Option<Bytes>,
     /// The last listing sent to the relay signaler.
     names: Option<(ServedModels, Lent)>,
+    /// As many as the roster has room for.
+    unwritten: BTreeMap<String, SignedRecord>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,6 +109,7 @@ impl CatalogPublisher {
             offered: None,
             own: None,
             names: None,
+            unwritten: BTreeMap::new(),
         }
     }
 
@@ -161,6 +167,14 @@ impl CatalogPublisher {
         if let Some((serves, accepting)) = self.catalog.serves() {
             self.tell_roster(roster::Input::Serves(serves, accepting), out);
         }
+    }
+
+    fn keep_unwritten(&mut self, records: Vec<SignedRecord>) {
+        if records.is_empty() {
+            self.unwritten.clear();
+        }
+        let keyed = records.into_iter().map(|it| (it.record.id.to_string(), it));
+        self.unwritten.extend(keyed);
     }
 
     fn tell_roster(&self, input: roster::Input, out: &mut Outbox) {
@@ -221,6 +235,7 @@ impl Machine for CatalogPublisher {
                     self.change(now);
                 }
             }
+            Input::Unwritten(records) => self.keep_unwritten(records),
             Input::Depart => {
                 self.catalog.depart();
                 self.change(now);
@@ -277,6 +292,10 @@ impl Machine for CatalogPublisher {
                 self.change(now.mono);
             }
         } else if let Address::Roster(_) = who {
+            if !self.unwritten.is_empty() {
+                let records = self.unwritten.values().cloned().collect();
+                self.tell_roster(roster::Input::Unwritten(records), out);
+            }
             self.tell_serves(out);
             let load = self.catalog.load();
             if load != messages::wire::Load::default() {

@@ -431,6 +431,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Signaler => ["Signaler"],
     Input::Leave => ["Leave"],
     Input::Depart => ["Depart"],
+    Input::Unwritten(_) => ["Unwritten"],
 });
 const SIGNALS: &[&str] = &[
     "Started",
@@ -477,6 +478,7 @@ fn happen(bench: &mut Bench, row: &str) {
         }
         "Leave" => Input::Leave,
         "Depart" => Input::Depart,
+        "Unwritten" => Input::Unwritten(Vec::new()),
         "Started" => return bench.signal(Signal::Started(Incarnation { boot: 1, n: 2 })),
         "Worker down" => return bench.down(Address::Worker(DEVICE), Exit::Killed),
         "Worker absent" => return bench.down(Address::Worker(DEVICE), absent()),

@@ -6,7 +6,7 @@ use membership::Issued;
 use messages::ports::store::{Asker, Command};
 use messages::{Micros, Mono, NetworkId, QueryId, SignedRecord, TicketKey, Token};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Durable {
@@ -17,6 +17,8 @@ pub(crate) struct Durable {
     pending: BTreeMap<Token, Pending>,
     /// Revocations that are in force but not yet durable.
     unwritten: BTreeMap<TicketKey, SignedRecord>,
+    /// Those of them that the catalog publisher keeps too, from the first write that fails.
+    backed_up: Option<BTreeSet<TicketKey>>,
     /// When to write changed members.
     members_at: Option<Mono>,
 }
@@ -56,6 +58,7 @@ impl Durable {
             next: first_token,
             pending: BTreeMap::new(),
             unwritten: BTreeMap::new(),
+            backed_up: None,
             members_at: None,
         }
     }
@@ -152,6 +155,9 @@ impl Durable {
     pub(crate) fn failed(&mut self, now: Mono, token: Token) -> Option<WriteKind> {
         let pending = self.pending.get_mut(&token)?;
         kernel::sometimes!(true, "roster: a write fails");
+        if let WriteKind::Revoked(_) | WriteKind::Withdrawn(..) = pending.what {
+            self.backed_up.get_or_insert_default();
+        }
         if let WriteKind::Issued(..) | WriteKind::Withdrawn(..) = pending.what {
             return Some(self.pending.remove(&token)?.what);
         }
@@ -192,6 +198,22 @@ impl Durable {
             .map(|(ticket, record)| (*ticket, Row::Revoked(*ticket, record.clone().into())))
             .unzip();
         Some(self.commit(WriteKind::Revoked(tickets), &rows))
+    }
+
+    /// Notes that the catalog publisher's backup may differ from the unwritten revocations.
+    pub(crate) fn back_up_again(&mut self, has_backup: bool) {
+        self.backed_up = (has_backup || self.backed_up.is_some()).then(BTreeSet::new);
+    }
+
+    /// What to add to the catalog publisher's backup. An empty list ends the backup.
+    pub(crate) fn take_backup(&mut self) -> Option<Vec<SignedRecord>> {
+        let backed_up = self.backed_up.as_mut()?;
+        if self.unwritten.is_empty() {
+            self.backed_up = None;
+            return Some(Vec::new());
+        }
+        let new = (self.unwritten.iter()).filter(|(ticket, _)| backed_up.insert(**ticket));
+        Some(Vec::from_iter(new.map(|(_, it)| it.clone()))).filter(|it| !it.is_empty())
     }
 
     /// Schedules a write of changed members.

@@ -400,6 +400,19 @@ impl Roster {
         self.apply_revocation(ticket, record, from, step);
     }
 
+    pub(crate) fn on_revoked(
+        &mut self,
+        record: &SignedRecord,
+        from: Option<NodeId>,
+        step: &mut Step<'_>,
+    ) {
+        match self.gate.check_revocation(&self.node, record) {
+            Ok(Some(ticket)) => self.revoke(ticket, record, from, step),
+            Ok(None) => {}
+            Err(why) => self.skipped.add(why),
+        }
+    }
+
     /// Forwards a revocation to all peers except `from`, and disconnects the ticket's members.
     fn apply_revocation(
         &mut self,
@@ -823,6 +836,13 @@ impl Roster {
         }
     }
 
+    fn back_up_revocations(&mut self, step: &mut Step<'_>) {
+        if let Some(records) = self.durable.take_backup() {
+            let unwritten = messages::catalog_publisher::Input::Unwritten(records);
+            step.tell(Message::Publisher(step.network, unwritten));
+        }
+    }
+
     pub(crate) fn plan_members(&mut self, now: Mono) {
         if self.members.is_dirty() {
             self.durable.plan_members(now, self.neighbours.is_leaving());
@@ -840,6 +860,8 @@ impl Roster {
             step.transport(transport::Command::Attach(step.network));
             self.notify(self.relays.resync(), step);
         } else if who == Address::Publisher(step.network) {
+            self.durable.back_up_again(false);
+            self.back_up_revocations(step);
             self.notify([Notify::Publisher], step);
         } else if who == Address::Observer {
             self.fact = None;
@@ -897,6 +919,7 @@ impl Roster {
     /// the gossip store.
     pub(crate) fn settle(&mut self, step: &mut Step<'_>) {
         self.revoke_dependent(step);
+        self.back_up_revocations(step);
         self.neighbours.gauge(self.gate.is_out());
         self.tell_names(step);
         let seed = &self.node.seed;

@@ -79,10 +79,10 @@
 //!
 //! # After restart
 //! The roster reloads tickets, revocations, members (including their trust) and its last stamp from
-//! the store. The publisher and the transport answer its resync. Sessions keep running and stay
-//! admitted: each presents its peer's credential again, reports that it is active, and resends its
-//! peer's record. New sessions wait for the load. Links established in the meantime hit their
-//! handshake timeout and are redialled.
+//! the store. The publisher and the transport answer its resync, the former also with revocations
+//! that the disk has refused. Sessions keep running and stay admitted: each presents its peer's
+//! credential again, reports that it is active, and resends its peer's record. New sessions wait
+//! for the load. Links established in the meantime hit their handshake timeout and are redialled.
 
 mod advert;
 mod choices;
@@ -227,11 +227,11 @@ impl Machine for Roster {
                 self.decide(step, |it, cx| it.wanted(cx, providers, is_served, &named));
             }
             Input::Introduced { from, entries } => self.on_introduced(from, entries, step),
-            Input::Revoked { from, record } => {
-                match self.gate.check_revocation(&self.node, &record) {
-                    Ok(Some(ticket)) => self.revoke(ticket, &record, Some(from), step),
-                    Ok(None) => {}
-                    Err(why) => self.skipped.add(why),
+            Input::Revoked { from, record } => self.on_revoked(&record, Some(from), step),
+            Input::Unwritten(records) => {
+                self.durable.back_up_again(true);
+                for record in &records {
+                    self.on_revoked(record, None, step);
                 }
             }
             Input::Confirm { from, shown } => self.on_confirm(from, shown, step),

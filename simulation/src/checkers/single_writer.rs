@@ -506,7 +506,9 @@ fn roster_hears(who: Address, network: NetworkId, input: &roster::Input) -> bool
         | Input::Renewed { from: peer, .. }
         | Input::Countersigned { from: peer, .. }
         | Input::Revoked { from: peer, .. } => Address::Session(network, *peer),
-        Input::Serves(..) | Input::Load(_) | Input::Own(_) => Address::Publisher(network),
+        Input::Serves(..) | Input::Load(_) | Input::Own(_) | Input::Unwritten(_) => {
+            Address::Publisher(network)
+        }
         Input::Confirm { .. } | Input::Who { .. } | Input::Offers(_) => {
             Address::GossipStore(network)
         }
@@ -525,7 +527,7 @@ fn publisher_hears(who: Address, network: NetworkId, input: &catalog_publisher::
             Address::Worker(*device)
         }
         Input::Accepting(_) => Address::GossipStore(network),
-        Input::Reached { .. } | Input::Names(..) => Address::Roster(network),
+        Input::Reached { .. } | Input::Names(..) | Input::Unwritten(_) => Address::Roster(network),
         Input::Signaler => Address::Signaler(network),
         Input::Held(..) => Address::Lender,
         Input::Cards(_) => Address::Waker,

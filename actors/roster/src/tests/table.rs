@@ -91,6 +91,7 @@ fn messages() -> Vec<Row> {
         ("Serves", [now([TellServes]), now([TellServes]), NOTHING]),
         ("Load", [now([TellLoad]), now([TellLoad]), NOTHING]),
         once_loaded("Own", NOTHING, now([Write])),
+        always("Unwritten", now([Write, TellPublisher])),
     ]
 }
 
@@ -207,6 +208,7 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Serves(..) => ["Serves"],
     Input::Load(_) => ["Load"],
     Input::Own(_) => ["Own"],
+    Input::Unwritten(_) => ["Unwritten"],
     Input::Admin { request: AdminRequest::TicketNew { .. } | AdminRequest::Invite { .. }, .. } => [
         "TicketNew",
         "TicketNew, owner",
@@ -396,6 +398,7 @@ fn happen(bench: &mut Fixture, row: &str) -> Cell {
             load(1)
         }
         "Own" => Input::Own(Bytes::from_static(b"value")),
+        "Unwritten" => Input::Unwritten(vec![revocation(101)]),
         "Signaler" => Input::Signaler,
         "Called" | "Called, other" => {
             bench.tell(introduced(OWNER, [relays::with_key(PEER)]));
