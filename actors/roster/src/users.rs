@@ -140,16 +140,24 @@ impl Roster {
         let held = holder.and_then(|it| Some((it, self.members.credential(it)?)));
         let name = match held {
             Some((peer, held)) => {
-                let replacement = self.terms_for(peer, held);
-                mark.continued(person, &replacement, person, &Inviters::default())
+                let inviters = Inviters::default();
+                let replacement = self.terms_for(peer, held, &inviters);
+                mark.continued(person, &replacement, person, &inviters)
             }
             None => mark.name(person),
         };
         Ok(NewTicket::new(name, expires, controls))
     }
 
-    fn terms_for(&self, peer: NodeId, held: &Credential) -> Replacement {
-        let removals = self.gate.revoked().removals_of(peer.into());
+    /// `named` are the inviters in the new ticket's name, which count only if an owner signs it.
+    fn terms_for(&self, peer: NodeId, held: &Credential, named: &Inviters) -> Replacement {
+        let own = &self.node.seed.credential;
+        let inviters = match own.ticket().filter(|_| !self.node.is_owner()) {
+            Some(ticket) => own.inviters().with(&own.person(), ticket),
+            None => named.clone(),
+        };
+        let inviters = Vec::from_iter(inviters.keys());
+        let removals = self.gate.revoked().removals_of(peer.into(), &inviters);
         Replacement::of(peer, held, self.node.is_owner(), removals)
     }
 
@@ -166,7 +174,6 @@ impl Roster {
         } else {
             Mark::Plain
         };
-        let replacement = self.terms_for(peer, held);
         // Only a name that a member chose is not an account.
         let account = Some(self.account_of(held)).filter(|it| *it != held.person());
         let account = account.unwrap_or_else(|| person.clone());
@@ -174,6 +181,7 @@ impl Roster {
             true => held.inviters(),
             false => Inviters::default(),
         };
+        let replacement = self.terms_for(peer, held, &inviters);
         Some(NewTicket::new(
             mark.continued(person, &replacement, &account, &inviters),
             expires.into_iter().chain(held.expires()).min(),

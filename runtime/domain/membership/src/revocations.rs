@@ -93,26 +93,21 @@ impl Revocations {
     fn ends_holder(&self, name: &str, inviters: &[TicketKey]) -> bool {
         let terms = Replacement::in_name(name);
         terms.holder.is_some_and(|holder| {
-            let (first, last) = holder.keys().into_inner();
-            let by = |by: &TicketKey| self.guests.range([*by, first]..=[*by, last]).count();
-            let by_owners = self.records.range(holder.keys()).count();
-            let known = counts(by_owners, inviters.iter().map(by).sum());
+            let known = self.removals_of(holder, inviters);
             [0x0f, 0xf0]
                 .iter()
                 .any(|it| known & it > terms.removals & it)
         })
     }
 
-    /// The known removals of a computer, as its replacement states them.
+    /// The known removals of a computer by an owner or by these inviters, as its replacement states
+    /// them. Another controller's must not count, or it could stand in for one that was missed.
     #[must_use]
-    pub fn removals_of(&self, holder: Holder) -> u8 {
-        let keys = holder.keys();
-        let by_controllers = self
-            .guests
-            .iter()
-            .filter(|[_, it]| keys.contains(it))
-            .count();
-        counts(self.records.range(keys).count(), by_controllers)
+    pub fn removals_of(&self, holder: Holder, inviters: &[TicketKey]) -> u8 {
+        let (first, last) = holder.keys().into_inner();
+        let by = |by: &TicketKey| self.guests.range([*by, first]..=[*by, last]).count();
+        let by_owners = self.records.range(first..=last).count();
+        counts(by_owners, inviters.iter().map(by).sum())
     }
 
     /// Whether an owner's ticket of this name replaces that of a removed computer, and is not

@@ -201,3 +201,17 @@ fn a_controller_has_a_share_of_the_revocations_which_goes_with_its_ticket() {
     assert!(!revoked.has_room_for(&of_controller));
     revoked.invariants(0);
 }
+
+#[test]
+fn one_controllers_removal_of_a_computer_does_not_stand_in_for_anothers() {
+    let (holder, mut revoked) = (messages::Holder::from(node(9)), Revocations::default());
+    let mut remove = |number: u8| {
+        let by = joined(number, number).joined().unwrap().clone();
+        let value = postcard::to_stdvec(&(holder.key([number; 32]), by)).unwrap();
+        let record = signed(number, record(number, Kind::REVOCATION, "", 1, value));
+        revoked.add(TicketKey([number; 32]), &record);
+        revoked.removals_of(holder, &[ticket_key(101).of_guests()])
+    };
+    assert_eq!(remove(100), 0, "it is not among the holder's inviters");
+    assert!(remove(101) > 0);
+}
