@@ -156,8 +156,10 @@ impl Own {
         self.publish_at.get_or_insert(now + wait);
     }
 
-    pub(crate) const fn leave(&mut self) {
+    /// The sessions end before a planned publication would be due.
+    pub(crate) fn leave(&mut self, now: Mono) {
         self.is_leaving = true;
+        self.publish_at = self.publish_at.map(|at| at.min(now));
     }
 
     pub(crate) const fn deadline(&self) -> Option<Mono> {

@@ -26,8 +26,9 @@ pub(crate) struct Evidence {
     pub(crate) placed: Option<u64>,
     /// Whether the user has a file of it.
     pub(crate) is_own: bool,
-    /// Whether the last listing has found its digest, in that file or in the placed one.
-    pub(crate) is_verified: bool,
+    /// The size, with its projector, of the largest of these in which the last listing has found
+    /// the digest.
+    pub(crate) verified: Option<u64>,
     /// Whether it has found it in that file, and a placed one too.
     pub(crate) is_redundant: bool,
     pub(crate) is_name_taken: bool,
@@ -36,7 +37,6 @@ pub(crate) struct Evidence {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct LocalCopy {
     pub(crate) state: Option<CopyState>,
     pub(crate) bytes: u64,
@@ -50,7 +50,7 @@ pub(crate) struct LocalCopy {
     /// Whether placement may have deleted it.
     pub(crate) is_removed: bool,
     /// As in [`Evidence`].
-    pub(crate) is_verified: bool,
+    pub(crate) verified: Option<u64>,
     pub(crate) is_redundant: bool,
     retry_at: Option<Mono>,
     failures: u32,
@@ -143,7 +143,7 @@ impl LocalCopy {
         let is_missing = it.placed.is_some() && !it.is_served;
         self.unserved_since = is_missing.then(|| self.unserved_since.unwrap_or(now));
         self.is_removed = false;
-        (self.is_verified, self.is_redundant) = (it.is_verified, it.is_redundant);
+        (self.verified, self.is_redundant) = (it.verified, it.is_redundant);
     }
 
     /// Claims a missing copy when it is this node's turn, and gives up a claim that is not needed.

@@ -269,13 +269,13 @@ impl Network {
                 .clone()
                 .filter(|it| !it.is_placed() && it.file.bytes >= whole);
             let folder = placed.map(|it| &*it.name);
-            let mut kept = same
+            let kept = same
                 .filter(|it| CopyId::folder_of(&it.file.path).is_none_or(|it| Some(it) == folder));
             let is_named = |name| target.is_some_and(|it| is_spelling_of(name, &it.name));
             let evidence = Evidence {
-                placed: placed.map(|it| it.bytes),
+                placed: placed.map(|_| whole),
                 is_own: own.clone().any(may_be_there),
-                is_verified: kept.any(is_verified),
+                verified: (kept.filter(|it| is_verified(it)).map(|it| it.file.bytes)).max(),
                 is_redundant: placed.is_some() && { own }.any(is_verified),
                 is_name_taken: entries().any(|it| it.file.id != *model && is_named(&it.file.name)),
                 is_served: is_held || self.cluster.is_offered(me, *model),

@@ -62,9 +62,9 @@ impl Removals {
     ) -> Option<ModelId> {
         let removed = self.advance_round(now, planned, copies, entropy);
         let others = planned.computers.iter().filter(|it| it.node != planned.me);
-        let rounds = others.filter_map(|it| it.holdings?.removal);
+        let rounds = others.filter_map(|it| it.holdings.and_then(|it| Some((it, it.removal?))));
         let before = std::mem::take(&mut self.promises);
-        for (model, number) in rounds {
+        for (theirs, (model, number)) in rounds {
             let Some(((_, target, plan), copy)) =
                 (planned.each().find(|it| it.0 == model)).zip(copies.get_mut(&model))
             else {
@@ -73,7 +73,10 @@ impl Removals {
             let is_needed = plan.keepers.len() <= target.copies.max(1).into();
             let stays =
                 removed != Some(model) && (is_needed || !copy.is_unwanted(now.mono, target));
-            if stays && copy.is_verified && plan.keepers.contains(&planned.me) {
+            // The same weights may lack the projector that the other copy has.
+            let leaving = theirs.copies.iter().find(|it| it.model == model);
+            let is_whole = copy.verified >= Some(leaving.map_or(0, |it| it.bytes));
+            if stays && is_whole && plan.keepers.contains(&planned.me) {
                 if !before.contains(&number) {
                     copy.promised_until = now.mono + LEASE;
                 }

@@ -93,7 +93,7 @@ impl Pair {
     fn new(own: CopyState, other: CopyState) -> Self {
         let all = [own, other].map(|it| holdings(Some(it)));
         let mut copy = LocalCopy::restore(&all[0].copies[0]);
-        copy.is_verified = true;
+        copy.verified = Some(u64::MAX);
         Self {
             copies: [(MODEL, copy)].into(),
             all,
@@ -185,9 +185,12 @@ fn follows_its_transition_table() {
 fn promises_only_what_the_disk_is_known_to_hold() {
     let mut pair = Pair::new(CopyState::Own, CopyState::Leaving);
     pair.all[1].removal = Some((MODEL, 7));
-    pair.copies.get_mut(&MODEL).unwrap().is_verified = false;
-    pair.advance(Micros::ZERO, Micros::ZERO);
-    assert!(pair.removals.promises.is_empty());
+    // A smaller file of the same weights lacks the projector.
+    for (verified, promises) in [(None, 0), (Some(9), 0), (Some(10), 1)] {
+        pair.copies.get_mut(&MODEL).unwrap().verified = verified;
+        pair.advance(Micros::ZERO, Micros::ZERO);
+        assert_eq!(pair.removals.promises.len(), promises);
+    }
 }
 
 #[test]

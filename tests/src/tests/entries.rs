@@ -81,6 +81,16 @@ fn public_listener_serves_only_named_keys_even_on_loopback() {
 }
 
 #[test]
+fn key_cannot_unload_the_entrys_model() {
+    let node = scripted(&Folder::new(), "0", &PUBLIC);
+    let body = json!({ "model": "scripted", "keep_alive": 0 }).to_string();
+    let key = new_key(&node, "app", &[]);
+    let reply = call(&node.public, ("POST", "/api/generate"), &key, &body).json();
+    let warning = reply["warning"].as_str().unwrap_or_default();
+    assert!(warning.contains("Only this computer's own user"), "{reply}");
+}
+
+#[test]
 fn phone_on_the_public_listener_never_gets_tools_backups_or_links() {
     let node = with_key_file(&Folder::new(), &PUBLIC);
     let log_in = |minutes: Value| {
@@ -190,6 +200,30 @@ fn network_key_works_on_each_entry_until_its_revocation_ends_its_streams() {
     entries[0].wait_for("the new key", |_| status(&entries[0], &again) == 200);
     out(&owner, &["remove", &entries[0].id]);
     entries[0].wait_for("a refusal", |_| status(&entries[0], &again) == 401);
+}
+
+#[test]
+fn entry_that_stops_shares_its_last_counts() {
+    let owner = scripted(&Folder::new(), "0", &[]);
+    let key = new_key(
+        &owner,
+        "team",
+        &["--network-wide", "--requests-per-day", "3"],
+    );
+    let [mut first, second] = [(); 2].map(|()| {
+        let entry = entry_of(&owner, &["env"]);
+        out(&entry, &["network", "set", "entry", "on"]);
+        entry.wait_for("the key", |_| {
+            call(&entry.public, MODELS, &key, "").status == 200
+        });
+        entry
+    });
+    let ask = |entry: &Node| call(&entry.public, CHAT, &key, &chat(7, 1, false)).status;
+    assert_eq!([(); 3].map(|()| ask(&first)), [200; 3]);
+    first.signal("TERM");
+    assert!(first.wait());
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    assert_eq!(ask(&second), 429);
 }
 
 #[test]

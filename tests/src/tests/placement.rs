@@ -230,6 +230,20 @@ fn an_own_file_without_the_projector_does_not_replace_a_copy() {
 }
 
 #[test]
+fn an_own_file_with_its_own_projector_is_shared_beside_a_copy() {
+    let model = file("media/quick/smolvlm.gguf");
+    let owner = provider(&model);
+    let ben = member(&Folder::new(), &owner);
+    out(&owner, &["models", "keep", "smolvlm", "--copies", "2"]);
+    wait_for_copies(&ben, 2, "");
+    let friend = Node::serve(&Folder::new(), &["--join", &ticket(&ben)]);
+    out(&ben, &["models", "load", model.to_str().unwrap(), "--wait"]);
+    until("the friend sees it", || {
+        out(&friend, &["models"]).contains("smolvlm")
+    });
+}
+
+#[test]
 fn a_copy_that_is_overwritten_neither_counts_nor_answers() {
     let (owner, ben) = with_copy(&file("smol.gguf"));
     let copy = fs::File::options().write(true).open(placed_file(&ben));

@@ -92,7 +92,9 @@ fn own_batches_changes_unless_leaving() {
     own.on_durable(later, b);
     assert_eq!((own.take_due(later), own.deadline()), (None, Some(due)));
     assert_eq!(own.take_due(due), Some(([a, b].into(), later)));
-    own.leave();
+    own.on_durable(due, b);
+    own.leave(due);
+    assert_eq!(own.take_due(due), Some(([b].into(), due)));
     own.on_durable(due, a);
     assert_eq!(own.take_due(due), Some(([a].into(), due)));
 }

@@ -127,3 +127,22 @@ fn answer_resumes_once_without_counting_as_new_request() {
     assert_eq!(*finished.unfinished, []);
     assert!(!is_admitted(&mut it, 4));
 }
+
+#[test]
+fn stop_publishes_the_last_counts_at_once() {
+    let mut it = spent_by(OTHER, &[]);
+    let published = |effects: Vec<kernel::Effect>| {
+        told!(effects, Message::GossipStore(_, messages::gossip_store::Input::Publish(it)) => it)
+            .count()
+    };
+    let served = |n| {
+        Input::Report(Box::new(Report {
+            account: carla(),
+            network: Some(NETWORK),
+            ..report_of(job(n), Used::REQUEST, true)
+        }))
+    };
+    assert_eq!(published(it.tell(served(1))), 1);
+    assert_eq!(published(it.tell(served(2))), 0);
+    assert_eq!(published(it.tell(Input::Flush)), 1);
+}

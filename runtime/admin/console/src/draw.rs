@@ -293,3 +293,24 @@ fn foot_of(
 fn plain(text: &str) -> String {
     text.replace(|letter: char| letter.is_control(), " ")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ratatui::buffer::Buffer;
+    use ratatui::layout::Rect;
+    use ratatui::widgets::Widget;
+
+    #[test]
+    fn a_wide_terminal_shows_long_names_whole() {
+        let name = "servers/worker-in-the-basement-7";
+        let row = Row {
+            cells: vec![name.to_owned(), "serves".to_owned()],
+            ..Row::default()
+        };
+        let columns = [("node", 10), ("state", 0)].map(|(name, width)| Column { name, width });
+        let mut buffer = Buffer::empty(Rect::new(0, 0, 240, 3));
+        table_of(&[row], &columns, 240, Styles(false)).render(buffer.area, &mut buffer);
+        assert!(String::from_iter(buffer.content.iter().map(|it| it.symbol())).contains(name));
+    }
+}

@@ -213,7 +213,8 @@ pub(crate) async fn run(
             }
             Ok((stream, _)) => {
                 // Idle connections must not take the last places.
-                let kept = (places.available_permits() > most / 4, place.ok());
+                let left = (own_most - open.len()).min(places.available_permits());
+                let kept = (left > own_most.min(most) / 4, place.ok());
                 let (service, stopping) = (service.clone(), stopping.clone());
                 let served = connection(Arc::clone(&gate), service, (stream, kept), stopping);
                 // Unboxed, the supervising future would reserve its two kilobytes twice.

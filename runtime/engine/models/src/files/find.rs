@@ -111,12 +111,18 @@ pub fn repo_of(root: &Path, file: &Path) -> Option<String> {
     (org != MEMBERS_FOLDER && org != PLACED_FOLDER).then(|| format!("{org}/{repo}"))
 }
 
-/// Resolves symlinks in a file's parent directories, so that paths can be compared.
+/// Resolves symlinks in a file's parent directories, so that paths can be compared. A network's
+/// copy keeps the two folders that mark it as one, also if they lead somewhere else.
 #[must_use]
 pub fn real_path(file: &Path) -> PathBuf {
-    let folder = file.parent().and_then(|it| platform::files::whole(it).ok());
-    let real = folder.zip(file.file_name());
-    real.map_or_else(|| file.to_owned(), |(folder, name)| folder.join(name))
+    let is_placed = |it: &Path| it.to_str().and_then(CopyId::folder_of).is_some();
+    let resolved = |levels| {
+        let above = file.ancestors().nth(levels)?;
+        let rest = file.strip_prefix(above).ok()?;
+        Some(platform::files::whole(above).ok()?.join(rest))
+    };
+    let real = resolved(1).filter(|it| is_placed(it) || !is_placed(file));
+    (real.or_else(|| resolved(3).filter(|_| is_placed(file)))).unwrap_or_else(|| file.to_owned())
 }
 
 /// The network's copy that any part of a model leads to. A link to one is not the user's own file.
@@ -140,7 +146,7 @@ fn models_below(folder: PathBuf, depth_max: u32) -> Vec<PathBuf> {
                 found.extend(whole(&path).map(|first| (depth, first)));
             } else if depth < depth_max
                 && path.is_dir()
-                && !path.is_symlink()
+                && (!path.is_symlink() || name == PLACED_FOLDER)
                 && name != STAGING_FOLDER
             {
                 folders.push((path, depth + 1));

@@ -517,3 +517,24 @@ fn a_model_is_a_networks_copy_if_any_part_is_a_link_to_one() {
         Some(placed.join(parts[0]))
     );
 }
+
+#[cfg(unix)]
+#[test]
+fn copies_behind_a_link_stay_their_networks() {
+    let top = Home::new("linked-copies");
+    let copy = format!("aaaaaaaaaa-{}/m.gguf", messages::ModelId([1; 32]));
+    let (hub, disk) = (super::downloads_folder(&top.0), top.0.join("disk"));
+    fs::create_dir_all(disk.join(&copy).parent().unwrap()).unwrap();
+    fs::create_dir_all(&hub).unwrap();
+    fs::write(disk.join(&copy), "GGUF").unwrap();
+    std::os::unix::fs::symlink(&disk, hub.join("_placed")).unwrap();
+    let found = Vec::from_iter(
+        super::downloads(&top.0)
+            .iter()
+            .map(|it| super::real_path(it)),
+    );
+    assert_eq!(
+        found,
+        [hub.canonicalize().unwrap().join("_placed").join(copy)]
+    );
+}

@@ -75,7 +75,10 @@ impl Found {
         known.modelfiles.append(&mut model.modelfiles);
         // Refresh the entry if its file was replaced or a projector has since appeared.
         let has_gained = known.unchanged_projector().is_none() && model.projector().is_some();
-        if has_gained || known.unchanged().is_err() {
+        // The user's own projector lets other networks use the model too.
+        let is_placed = |it: &ModelFile| it.projector().map(|it| placed_target(it.0).is_some());
+        let is_freed = (is_placed(known), is_placed(&model)) == (Some(true), Some(false));
+        if has_gained || is_freed || known.unchanged().is_err() {
             model.name.clone_from(&known.name);
             model.also.clone_from(&known.also);
             model.modelfiles.clone_from(&known.modelfiles);
