@@ -286,7 +286,7 @@ impl Mesh {
         view.map_or_else(Vec::new, |view| view.facts)
     }
 
-    fn fact(&self, node: NodeIndex, who: Address, name: &str) -> Option<String> {
+    pub(crate) fn fact(&self, node: NodeIndex, who: Address, name: &str) -> Option<String> {
         let mut facts = self.facts(node, who).into_iter();
         facts.find_map(|(of, value)| (of == name).then_some(value))
     }

@@ -94,6 +94,11 @@ impl Admin {
     }
 
     /// Whether opt-in records are exchanged.
+    /// The changes of settings that are not yet in force.
+    pub(crate) fn unsaved(&self) -> usize {
+        self.waiting.len() + self.writing.len()
+    }
+
     pub(crate) const fn shares(&self) -> bool {
         self.settings.auto_gossip
     }
@@ -112,7 +117,7 @@ impl Admin {
     /// Queues the settings that follow from the members and from a finished sync with `synced`.
     pub(crate) fn review(&mut self, synced: Option<NodeId>) {
         // A setting on its way to the disk may be the user's, and must not be overwritten.
-        if !self.waiting.is_empty() || !self.writing.is_empty() {
+        if self.unsaved() > 0 {
             return;
         }
         let mut members = self.members.members.iter();
@@ -157,7 +162,7 @@ impl Admin {
         registers: &Registers,
         signer: &dyn Signer,
     ) -> Option<Answer> {
-        let crowded = refuse_crowd(self.publishing.len() + self.waiting.len() + self.writing.len());
+        let crowded = refuse_crowd(self.publishing.len() + self.unsaved());
         match request {
             AdminRequest::Read(kind) => {
                 return Some(Answer::Shared(Box::new(self.shared(now, kind, registers))));

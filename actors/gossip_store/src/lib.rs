@@ -404,7 +404,7 @@ impl Machine for GossipStore {
                 self.tell_sharing(out);
             }
             Input::Withdraw => {
-                self.own.leave();
+                self.own.leave(now.mono);
                 self.offers.leave(now.mono);
                 self.withdraw_offers(now);
             }
@@ -524,6 +524,7 @@ impl Machine for GossipStore {
                 ("to compare with", self.neighbours.to_compare()),
                 ("confirmed", self.confirmed.len().to_string()),
                 ("not heard of", self.unknown.len().to_string()),
+                ("unsaved settings", self.admin.unsaved().to_string()),
                 ("taken", self.counts.taken.to_string()),
                 ("known already", self.counts.known.to_string()),
                 ("refused", self.counts.refused.to_string()),

@@ -322,6 +322,13 @@ fn drivers(mesh: &Mesh, differences: &mut Differences<'_>) {
     };
     let drivers = &boot.drivers;
     differences.compare("unsaved rules", drivers.lending.unsaved.is_some(), false);
+    let records = messages::Address::GossipStore(mesh.network);
+    let settings = mesh.fact(node, records, "unsaved settings");
+    differences.compare(
+        "unsaved settings",
+        settings.is_some_and(|it| it != "0"),
+        false,
+    );
     differences.compare("unfinished removals", mesh.unfinished_changes(node), 0);
     if plan.apps.disks.contains_key(&node) {
         let table = drivers.access.table.clone().unwrap_or_default();
