@@ -8,6 +8,11 @@ pub(crate) const USAGE: &str = "usage";
 /// The code of any error without a more exact one.
 pub(crate) const FAILED: &str = "failed";
 
+/// A wrong command line that the parser lets through.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Usage(pub(crate) &'static str);
+
 /// The code of the outermost cause that has one.
 pub(crate) fn of(error: &anyhow::Error) -> &str {
     fn code<'a>(cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a str> {
@@ -19,6 +24,7 @@ pub(crate) fn of(error: &anyhow::Error) -> &str {
         (cause.downcast_ref().map(Error::code))
             .or_else(|| cause.downcast_ref().map(HomeError::code))
             .or(of_console)
+            .or_else(|| cause.is::<Usage>().then_some(USAGE))
     }
     error.chain().find_map(code).unwrap_or(FAILED)
 }

@@ -606,7 +606,10 @@ fn an_error_has_one_code_whether_the_node_runs_or_not() {
             code(home, &["config", "set", "banana", "1"]),
             "invalid_value"
         );
-        assert_eq!(code(home, &["banana"]), "usage");
+        for words in [&["banana"][..], &["rewind", "router"], &["run", "builtin"]] {
+            assert_eq!(code(home, words), "usage");
+        }
+        assert_eq!(code(home, &["admin", "grant", "ben"]), "member_not_found");
         assert_eq!(code(home, &["restore", "no-such-file"]), "failed");
         assert_eq!(code(home, &["limit", "--unset", "ben"]), "limit_not_found");
     }
@@ -625,7 +628,13 @@ fn an_error_has_one_code_whether_the_node_runs_or_not() {
         code(&running.home, &["console", "--once", "--node", "nobody"]),
         "member_not_found"
     );
-    assert_eq!(code(&running.home, &["remove", "ben"]), "member_not_found");
+    for (words, expected) in [
+        (&["remove", "ben"][..], "member_not_found"),
+        (&["conversations", "show", "nope"], "chat_not_found"),
+        (&["models", "keep", "nope"], "model_not_found"),
+    ] {
+        assert_eq!(code(&running.home, words), expected);
+    }
 }
 
 #[test]

@@ -4,10 +4,10 @@ use super::node_of;
 use super::status::snapshot_of;
 use crate::cli::{Admin, RoleName};
 use crate::print::Output;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use messages::{MemberFact, NodeId};
 use node::Admins;
-use node::operations::{ListAccess, Role, composed, lock_home};
+use node::operations::{Error, ListAccess, Role, composed, lock_home};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -24,10 +24,10 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
                 .parse::<NodeId>()
                 .ok()
                 .or_else(|| named(home, &node));
-            let node = node.context(
+            let node = node.ok_or(Error::NoSuchComputer(
                 "Enter a name that fits only one computer, such as ben or ben/laptop, or its full \
                  id. To see the id, run `mesh-node identity show` on that computer.",
-            )?;
+            ))?;
             let snapshot = snapshot();
             let _edit = lock_home(home)?;
             let mut admins = Admins::read(home)?;
@@ -55,7 +55,8 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
                 alike.extend(named.filter(|it| admins.iter().any(|(known, _)| known == *it)));
             }
             let [node] = alike[..] else {
-                bail!("Name one computer that has access. See `mesh-node admin list`.");
+                let advice = "Name one computer that has access. See `mesh-node admin list`.";
+                bail!(Error::NoSuchComputer(advice));
             };
             let _edit = lock_home(home)?;
             let mut admins = Admins::read(home)?;

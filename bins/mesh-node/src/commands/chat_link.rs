@@ -2,7 +2,7 @@
 
 use super::client;
 use crate::print::{self, Output};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use node::operations::{ChatLink, ChatLinks, OpenChatLink};
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
@@ -17,9 +17,8 @@ pub(super) fn run(home: &Path, valid: &str, end: bool, as_json: bool) -> Result<
         client(home).run(ChatLink { open: false })?
     } else {
         let secs = super::seconds(valid).filter(|secs| (1..=VALID_SECS_MAX).contains(secs));
-        let wrong =
-            || format!("--valid {valid}: use a time such as 90s, 30m, 12h or 7d, up to 30d");
-        let valid_secs = secs.with_context(wrong)?;
+        let wrong = format!("--valid {valid}: use a time such as 90s, 30m, 12h or 7d, up to 30d");
+        let valid_secs = secs.ok_or(node::operations::Error::InvalidSetting(wrong))?;
         client(home).run(OpenChatLink { valid_secs })?
     };
     let links = match &outcome.value {

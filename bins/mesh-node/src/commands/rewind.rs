@@ -2,6 +2,7 @@
 
 use super::client;
 use crate::cli::Rewind as Arguments;
+use crate::error_code::Usage;
 use crate::print::Output;
 use anyhow::{Context, Result, bail};
 use node::operations::{Recording, Rewind};
@@ -17,7 +18,9 @@ pub(super) fn run(home: &Path, arguments: &Arguments) -> Result<Output> {
         None if arguments.begin => Recording::Begin {
             is_private: arguments.private,
         },
-        None => bail!("Name a file for the recording, or add `--begin` or `--end`."),
+        None => bail!(Usage(
+            "Name a file for the recording, or add `--begin` or `--end`."
+        )),
     };
     let answer = client(home).get(Rewind {
         actor: actor.to_owned(),

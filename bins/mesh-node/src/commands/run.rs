@@ -6,6 +6,7 @@ use super::pull::{Form, pull, unknown};
 use super::session::Session;
 use super::status::snapshot_of;
 use crate::cli::ChatOptions;
+use crate::error_code::Usage;
 use crate::file::{self, File};
 use crate::library::endpoint;
 use crate::print;
@@ -30,7 +31,7 @@ pub(super) fn run(
 ) -> Result<ExitCode> {
     ensure!(
         !as_json,
-        "`run` opens a chat and cannot print JSON. Use the API instead."
+        Usage("`run` opens a chat and cannot print JSON. Use the API instead.")
     );
     let question = question(words)?;
     let session = Session::open(home)?;

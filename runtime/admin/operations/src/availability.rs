@@ -217,14 +217,14 @@ fn find(snapshot: &Snapshot, network: &Network, text: &str) -> Result<ModelCopie
             "{} cannot be copied: it is built in, or another program serves it.",
             one.name
         ))),
-        [] => Err(Error::Refused(format!(
-            "No computer in {} serves {text}. Run `mesh-node models` to see the names.",
-            network.name()
-        ))),
-        _ => Err(Error::Refused(format!(
-            "Several different models are named {text}. Give one of their digests: {}.",
-            Vec::from_iter(all.iter().map(|it| it.model.to_string())).join(", ")
-        ))),
+        [] => Err(Error::NotServed {
+            text: text.to_owned(),
+            network: network.name().to_string(),
+        }),
+        _ => Err(Error::AmbiguousModel {
+            text: text.to_owned(),
+            digests: all.iter().map(|it| it.model.to_string()).collect(),
+        }),
     }
 }
 

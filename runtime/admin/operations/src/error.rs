@@ -169,6 +169,12 @@ pub enum Error {
     GuestsAreLocal,
     #[error(transparent)]
     Admins(#[from] management::AdminsError),
+    /// The sentence says which names would do.
+    #[error("{0}")]
+    NoSuchComputer(&'static str),
+    /// The sentence says how to grant the role.
+    #[error("{0}")]
+    NotGranted(String),
     #[error("{0} is not connected. Try again when it is online.")]
     NotConnected(String),
     #[error("Turn this on in a browser on the computer itself.")]
@@ -186,6 +192,8 @@ pub enum Error {
     #[error("This computer is offline. Connect it to Wi-Fi or Ethernet first.")]
     Offline,
 
+    #[error("No conversation has this id. `mesh-node conversations list` shows the ids.")]
+    NoChat,
     #[error(transparent)]
     Chats(#[from] chats::Error),
     #[error(transparent)]
@@ -200,6 +208,13 @@ pub enum Error {
     /// The node has looked for a file of this name too, and says where.
     #[error("{0}")]
     NoFile(String),
+    #[error("No computer in {network} serves {text}. Run `mesh-node models` to see the names.")]
+    NotServed { text: String, network: String },
+    #[error(
+        "Several different models are named {text}. Give one of their digests: {}.",
+        digests.join(", ")
+    )]
+    AmbiguousModel { text: String, digests: Vec<String> },
     #[error("The built-in model is part of mesh-node and cannot be deleted.")]
     BuiltIn,
     #[error(
@@ -359,23 +374,27 @@ impl Error {
             | Self::AmbiguousTicket
             | Self::PartialName(_)
             | Self::SharedName(_)
+            | Self::AmbiguousModel { .. }
             | Self::AmbiguousLender { .. }
             | Self::AmbiguousGuest { .. }
             | Self::Library(Library::Ambiguous { .. }) => "ambiguous_name",
             Self::NoNetwork | Self::UnknownNetwork { .. } | Self::Steward(Steward::NoNetwork) => {
                 "network_not_found"
             }
-            Self::UnknownMember { .. } | Self::NotMember { .. } | Self::UnknownGuest(_) => {
-                "member_not_found"
-            }
+            Self::UnknownMember { .. }
+            | Self::NotMember { .. }
+            | Self::UnknownGuest(_)
+            | Self::NoSuchComputer(_) => "member_not_found",
             Self::NotLocal => "not_local",
             Self::NotOwner(_)
             | Self::NotForPeers
+            | Self::NotGranted(_)
             | Self::GuestsAreLocal
             | Self::ThisComputer(_)
             | Self::MayNotInvite { .. }
             | Self::MayNotRemove { .. } => "not_allowed",
             Self::ListensLocally | Self::Offline | Self::NotConnected(_) => "not_reachable",
+            Self::NoChat => "chat_not_found",
             Self::Chats(why) => match why {
                 Chats::Deleted | Chats::NotFound => "chat_not_found",
                 Chats::SourceOffline | Chats::Offline | Chats::Isolated => "not_reachable",
@@ -412,9 +431,10 @@ impl Error {
             Self::GuestsUndecided(_) => "guests_undecided",
             Self::NoLimit(_) => "limit_not_found",
             Self::TooManyLimits | Self::Library(Library::TooMany) => "too_many",
-            Self::NoModel(_) | Self::NoFile(_) | Self::Library(Library::NotFound(_)) => {
-                "model_not_found"
-            }
+            Self::NoModel(_)
+            | Self::NoFile(_)
+            | Self::NotServed { .. }
+            | Self::Library(Library::NotFound(_)) => "model_not_found",
             Self::Library(_) => "model_not_served",
             Self::NotOwnDownload(_)
             | Self::BuiltIn

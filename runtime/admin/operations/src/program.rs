@@ -6,7 +6,7 @@ use messages::NetworkId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use updater::{Answer, Message, Request, Status, UPDATER};
 
 operations! { node, asked;
@@ -16,6 +16,25 @@ operations! { node, asked;
     /// Write the usage and an export of the database, which is in `state-NUMBER` in the home's
     /// cache then.
     binary "export_state" ExportState { number: u64 } -> (), Local => export(node, asked.number);
+    /// Leave a network, and restart. Returns the invitations of members who were away.
+    json "leave" LeaveAndRestart { network: NetworkId } -> Vec<Rejoin>, Local
+        => with_program(node, |it| it.leave(asked.network));
+    /// Write a backup to a new file, and return what it lacks.
+    json "backup" WriteBackup { file: PathBuf } -> Vec<String>, Local
+        => with_program(node, |it| it.backup(&asked.file));
+    /// Restore the backup in a file, delete that file, and restart.
+    json "restore" RestoreAndRestart { file: PathBuf } -> (), Local
+        => with_program(node, |it| it.restore(&asked.file));
+    /// Change the program's settings, and return all of them.
+    json "program_settings" ChangeSettings { change: SettingsChange } -> ProgramSettings, Local
+        => with_program(node, |it| it.settings(asked.change));
+}
+
+fn with_program<T>(
+    node: &Node,
+    step: impl FnOnce(&dyn Program) -> Result<T, ConfigError>,
+) -> Result<T, Error> {
+    step(node.program().ok_or(Error::NotOffered)?).map_err(Error::refused)
 }
 
 fn update(node: &Node, step: Request) -> Result<Status, Error> {
@@ -31,8 +50,8 @@ fn export(node: &Node, number: u64) -> Result<(), Error> {
     driver_store::backup::export_running(&node.home, database, number).map_err(Error::refused)
 }
 
-/// Leaving and restoring need the node stopped, so the program stops it after the answer, and
-/// starts it again. Each call blocks.
+/// The program's part of these operations. Leaving and restoring need the node stopped, so it stops
+/// the node after the answer, and starts it again. Each call blocks.
 pub trait Program: std::fmt::Debug + Send + Sync {
     /// Leaves a network. Returns the invitations of members who were away.
     fn leave(&self, network: NetworkId) -> Result<Vec<Rejoin>, ConfigError>;
@@ -58,7 +77,7 @@ pub struct Installers {
 }
 
 /// An absent field stays as it is, and 0 removes a limit. All but the first two restart the node.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SettingsChange {
     /// Whether the node starts at login.
@@ -76,7 +95,7 @@ pub struct SettingsChange {
 }
 
 /// The settings that the page can change.
-#[derive(Debug, Default, Serialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ProgramSettings {
     /// Whether the node starts at login.
     pub login: bool,

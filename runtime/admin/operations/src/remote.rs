@@ -86,11 +86,11 @@ fn check_grant(node: &Node, peer: NodeId, right: Right) -> Result<(), Error> {
     let own = node.parts()?.front.config().me.short();
     match grants(node).role(peer) {
         Some(granted) if granted >= wanted => check_connected(node, None),
-        Some(_) => Err(Error::Refused(format!(
+        Some(_) => Err(Error::NotGranted(format!(
             "This computer has view-only access to that one. To allow changes, run `mesh-node \
              admin grant {peer} --role operator` on {own}."
         ))),
-        None => Err(Error::Refused(format!(
+        None => Err(Error::NotGranted(format!(
             "That computer has not given this one access. To allow it, run `mesh-node admin grant \
              {peer}` on {own}."
         ))),

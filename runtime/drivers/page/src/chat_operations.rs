@@ -72,9 +72,7 @@ fn with_chats<T>(
     };
     work(&*chats.flatten().ok_or_else(absent)?, whose).map_err(|why| {
         match why == ChatError::ABSENT {
-            true => Error::refused(
-                "No conversation has this id. `mesh-node conversations list` shows the ids.",
-            ),
+            true => Error::NoChat,
             false => Error::refused(why),
         }
     })

@@ -11,7 +11,10 @@ use axum::response::{IntoResponse, Response};
 use driver_api::server::{Acknowledgement, Api, ApiError, Caller, Listener, Sent, Side, done, ok};
 use driver_api::{body, guard};
 use hyper::body::Frame;
-use operations::{ConfigError, Installers, Program, ProgramSettings, SettingsChange, Update};
+use operations::{
+    ChangeSettings, ConfigError, Installers, LeaveAndRestart, Node, Program, ProgramSettings,
+    RestoreAndRestart, SettingsChange, Update, WriteBackup,
+};
 use platform::files;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -99,20 +102,19 @@ pub(crate) fn check(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
     Err(ApiError::new(403, "not_local", message))
 }
 
-/// Runs a step on a thread. It gets the program, and a new file's path.
+/// Runs a step on a thread. It gets the node, and a new file's path.
 async fn run<T: Send + 'static>(
     at: &Listener,
     page: &WebPage,
-    step: impl FnOnce(&dyn Program, &Path) -> Result<T, ConfigError> + Send + 'static,
+    step: impl FnOnce(&Node, &Path) -> Result<T, ConfigError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let name = format!("page-{}", at.gate.front.mint().n);
     let done = crate::management::run(&at.gate, &page.node, move |node| {
-        let program = node.program();
-        let program = program.ok_or("This program does not offer that on its page.")?;
+        (node.program()).ok_or("This program does not offer that on its page.")?;
         // The node empties this folder at each start.
         let folder = node.home().join(platform::home::EXPORTS);
         files::make_folder(&folder).map_err(not_written)?;
-        step(program, &folder.join(name))
+        step(node, &folder.join(name))
     });
     (done.await?).map_err(|why| ApiError::new(409, "refused", &why.to_string()))
 }
@@ -137,7 +139,8 @@ async fn leave(
     check(&at, &parts)?;
     let unknown = |_| ApiError::value("network", "This computer is not in that network.");
     let network = network.parse().map_err(unknown)?;
-    let codes = run(&at, &page, move |it, _| it.leave(network)).await?;
+    let asked = LeaveAndRestart { network };
+    let codes = run(&at, &page, move |it, _| Ok(it.get(asked)?)).await?;
     Ok(ok(&json!({ "codes": codes })))
 }
 
@@ -156,7 +159,10 @@ async fn settings(
         )
     };
     let change = serde_json::from_value(change).map_err(invalid)?;
-    Ok(ok(&run(&at, &page, move |it, _| it.settings(change)).await?))
+    let all = run(&at, &page, move |it, _| {
+        Ok(it.get(ChangeSettings { change })?)
+    });
+    Ok(ok(&all.await?))
 }
 
 #[derive(Default, Deserialize, JsonSchema)]
@@ -173,13 +179,9 @@ async fn update(
     Sent(UpdateRequest { action }): Sent<UpdateRequest>,
 ) -> Result<Response, ApiError> {
     check(&at, &parts)?;
-    let (step, node) = (
-        action.unwrap_or(updater::Request::Status),
-        page.node.clone(),
-    );
-    let status = run(&at, &page, move |program, _| {
-        program
-            .installers()
+    let step = action.unwrap_or(updater::Request::Status);
+    let status = run(&at, &page, move |node, _| {
+        (node.program().and_then(Program::installers))
             .ok_or("This copy of mesh-node was built from source.")?;
         Ok(node.get(Update { step })?)
     });
@@ -216,9 +218,9 @@ async fn backup(
     parts: Parts,
 ) -> Result<Response, ApiError> {
     check(&at, &parts)?;
-    let (mut file, length, left_out, temporary) = run(&at, &page, |program, path| {
+    let (mut file, length, left_out, temporary) = run(&at, &page, |node, path| {
         let temporary = Temporary(Some(path.to_owned()));
-        let left_out = program.backup(path)?;
+        let left_out = node.get(WriteBackup { file: path.into() })?;
         let file = File::open(path).map_err(not_written)?;
         let length = file.metadata().map_err(not_written)?.len();
         Ok((file, length, left_out, temporary))
@@ -283,8 +285,8 @@ async fn restore(
     .await?;
     let not_kept = |error| ApiError::new(507, "not_kept", &not_written(error));
     drop(body::write_to(file, (parts, body), &at, not_kept).await?);
-    run(&at, &page, move |program, _| {
-        temporary.hand_over(|path| program.restore(path))?;
+    run(&at, &page, move |node, _| {
+        temporary.hand_over(|path| Ok(node.get(RestoreAndRestart { file: path.into() })?))?;
         Ok(done())
     })
     .await

@@ -80,7 +80,7 @@ impl GpuUse<'_> {
             Err(it) => match fault_of(it.ending, &it.last_line) {
                 Some(fault) if fault.is_lasting => Err(fault.why.to_string()),
                 // Its driver may have been compiling, and have kept the result.
-                _ if it.is_late() && self.record("late").repeats() => {
+                _ if it.is_late && self.record("late").repeats() => {
                     Err("it does not respond".to_owned())
                 }
                 // The next start tries again.

@@ -306,14 +306,7 @@ pub(crate) struct NoReply {
     why: String,
     pub(crate) ending: Ending,
     pub(crate) last_line: String,
-}
-
-const TOO_LONG: &str = "it took too long";
-
-impl NoReply {
-    pub(crate) fn is_late(&self) -> bool {
-        self.why == TOO_LONG
-    }
+    pub(crate) is_late: bool,
 }
 
 impl From<NoReply> for String {
@@ -335,6 +328,7 @@ pub(crate) fn ask_within(
         why: error.to_string(),
         ending: Ending::Unknown,
         last_line: String::new(),
+        is_late: false,
     })?;
     let (sender, answer) = mpsc::channel();
     let answer = std::thread::scope(|scope| {
@@ -349,16 +343,15 @@ pub(crate) fn ask_within(
             }
             answer.recv_timeout(later)
         });
-        answer.unwrap_or_else(|_| {
-            // Killing the child unblocks the I/O thread.
-            let _ = child.kill();
-            Err(TOO_LONG.to_owned())
-        })
+        // Killing the child unblocks the I/O thread.
+        answer.inspect_err(|_| drop(child.kill()))
     });
-    let ending = leave(&mut child);
+    let (is_late, ending) = (answer.is_err(), leave(&mut child));
+    let answer = answer.unwrap_or_else(|_| Err("it took too long".to_owned()));
     answer.map_err(|why| NoReply {
         why,
         ending,
+        is_late,
         last_line: last_line(lines.log),
     })
 }
