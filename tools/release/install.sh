@@ -149,7 +149,8 @@ main() {
   if is_outdated; then
     # An older version must not open the newer one's data.
     "$bin/mesh-node" --version >/dev/null 2>&1 ||
-      fail "Version $installed is installed, but does not run. The latest installer repairs it."
+      fail "Version $installed is installed, but does not run. Its own installer repairs it." \
+        "If that version was withdrawn, see \"Other versions\" in the manual's page on installing."
     echo "Version $installed is installed, and stays. This installer has the older $version."
   else
     unpack "$@"

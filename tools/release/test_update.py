@@ -194,6 +194,18 @@ class Update(Fixture):
             offer(lambda it: it.current() == "0.6.1")
         self.assertEqual([it.running() for it in nodes], ["0.6.1"] * 4)
 
+    def test_node_on_a_mac_keeps_its_path_through_an_update(self):
+        self.tool("uname", '#!/bin/sh\necho "Darwin x86_64"\n')
+        for version in ("0.6.0", "0.6.1"):
+            self.release(version, program=PROGRAM, platform="macos-x86_64")
+            if version == "0.6.0":
+                it = Computer(self, "anna")
+                it.start(models=["--model=builtin", "--threads=1"])
+            else:
+                it.out("update")
+            self.assertEqual((it.running(), it.status()["version"]), ("running", version))
+            self.assertTrue(it.ask(4, "builtin"))
+
     def release_with(self, version, name, wrong):
         """The real program, with one of llama.cpp's names changed."""
         program, bad = PROGRAM.read_bytes(), self.tools / "bad"
@@ -224,6 +236,40 @@ class Update(Fixture):
         (folder / "other.gguf").write_bytes(whole.replace(b"ffn_down", b"ffn_dawn"))
         self.release("0.6.2", program=PROGRAM)
         self.assertIn("to 0.6.2", it.out("update"))
+
+    def test_trial_loads_each_model_of_a_kind(self):
+        it = Computer(self, "anna")
+        for name in ("a", "b"):
+            folder = it.data / "models/hub/org" / name
+            folder.mkdir(parents=True)
+            write_model(folder / f"{name}.gguf")
+        said = "echo model 0: computes; echo model 1: computes; echo trial passed"
+        self.release_script("0.6.1", said)
+        self.fails(it.run("update"), "cannot load the model")
+
+    def test_version_that_is_published_again_is_downloaded_again(self):
+        it = self.computer_with_data()
+        self.release_script("0.6.1", "echo withdrawn")
+
+        def withdraw(path):
+            if path.endswith(".tar.gz"):
+                self.mark_latest("0.6.0")
+
+        self.server.before_get = withdraw
+        self.fails(it.run("update"), "withdrawn.")
+        self.server.before_get = lambda _: None
+        shutil.rmtree(self.assets("0.6.1"))
+        self.release("0.6.1", program=PROGRAM)
+        it.out("update")
+        self.assert_serves(it, "0.6.1")
+
+    def test_stop_during_the_trial_cancels_the_update(self):
+        it = self.computer_with_data()
+        self.release_script("0.6.1", "exec sleep 100")
+        it.spawn("update")
+        until(lambda: "trying a new version" in it.run("status").stderr)
+        it.out("stop")
+        self.assertEqual((it.process.wait(30), it.current()), (0, "0.6.0"))
 
     def test_download_through_a_socks_proxy(self):
         it, served = Computer(self, "anna"), []

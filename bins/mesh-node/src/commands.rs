@@ -117,7 +117,12 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Limit(arguments) => rules::limit(&home?, &arguments)?,
         Command::Keys(command) => keys::run(&home?, &command)?,
         Command::Usage { days, by } => usage::show(&home?, days, &by)?,
-        Command::Status => status::show(&home?)?,
+        Command::Status => {
+            let home = home?;
+            let trial = "mesh-node is trying a new version, and starts again afterwards.";
+            ensure!(!update::Trial::runs_in(&home), trial);
+            status::show(&home)?
+        }
         Command::Console(arguments) => console::run(&home?, &arguments, cli.json)?,
         Command::ChatLink { valid, end } => chat_link::run(&home?, &valid, end, cli.json)?,
         Command::Rewind(arguments) => rewind::run(&home?, &arguments)?,
@@ -242,7 +247,9 @@ fn node_of(home: &Path, text: &str) -> Result<NodeId> {
 fn stop(home: &Path) -> Result<Output> {
     let flag = crate::flags::read(&crate::flags::of_running(home)).drain;
     let draining = crate::serve::drain_time(home, flag).as_millis() / STOP_LOOK.as_millis();
-    client(home).stop()?;
+    if !update::Trial::cancel_in(home) {
+        client(home).stop()?;
+    }
     for _ in 0..u128::from(STOP_LOOKS) + draining {
         if Home::open(home).is_ok() {
             return Ok(Output::new(json!({ "stopped": true }), ["stopped"]));

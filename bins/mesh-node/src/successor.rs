@@ -1,4 +1,4 @@
-//! Hands this process over to a newer version of the program.
+//! Hands this process over to a newer version of the program, or to its copy at a fixed path.
 
 use std::ffi::OsString;
 use std::io;
@@ -20,7 +20,15 @@ pub(crate) fn continue_as(program: &Path, arguments: Vec<OsString>) -> io::Resul
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build()?;
     let _ignored = runtime.block_on(async { crate::signals::StopSignals::new(true) })?;
-    let code = Command::new(program).args(arguments).status()?.code();
+    let mut command = Command::new(program);
+    if let Some(original) = update::original_of(program) {
+        // The copy has no libraries beside it.
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let folders = [original.with_file_name("")].into_iter();
+        let folders = std::env::join_paths(folders.chain(std::env::split_paths(&path)));
+        command.env("PATH", folders.map_err(io::Error::other)?);
+    }
+    let code = command.args(arguments).status()?.code();
     let code = code.and_then(|it| u8::try_from(it).ok());
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
 }
@@ -31,4 +39,15 @@ pub(crate) fn run_current() -> Option<io::Result<ExitCode>> {
     let arguments = std::env::args_os().skip(1).collect();
     let program = package.successor().transpose()?;
     Some(program.and_then(|it| continue_as(&it, arguments)))
+}
+
+/// Runs the command line from the fixed path, unless this process does or there is none.
+pub(crate) fn run_at_fixed_path() -> Option<io::Result<ExitCode>> {
+    let program = crate::file::own_program().ok()?;
+    let package = update::Package::of(program).ok()?;
+    if package.fixed_path() == platform::files::whole(&std::env::current_exe().ok()?).ok() {
+        return None;
+    }
+    let copy = package.copy_to_fixed_path(program).transpose()?;
+    Some(copy.and_then(|it| continue_as(&it, std::env::args_os().skip(1).collect())))
 }

@@ -23,7 +23,7 @@ pub struct Abilities {
     pub sees: bool,
 }
 
-/// A model that stands for all of its kind.
+/// A model that a trial loads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sample {
     /// As `--model` takes it, in any folder.
@@ -71,8 +71,9 @@ impl ModelTrial {
         }))
     }
 
-    /// The smallest model of each kind that the node offers and that fits, with those that it loads
-    /// at its start first. The built-in one tries the devices, also of a node that only helps.
+    /// The models that the node offers and that fit. If there are too many, one of each kind comes
+    /// before a second of any, then those that it loads at its start, then the small ones. The
+    /// built-in one tries the devices, also of a node that only helps.
     #[must_use]
     pub fn samples(&self) -> Vec<Sample> {
         let home = &self.config.home;
@@ -93,8 +94,11 @@ impl ModelTrial {
             (fit.context > 0).then_some((is_on_demand, reference, model))
         }));
         all.sort_by_key(|(is_on_demand, _, model)| (*is_on_demand, model.bytes()));
-        let mut kinds = BTreeSet::new();
-        all.retain(|(_, _, model)| kinds.insert(kind(model)));
+        let (mut references, mut kinds) = (BTreeSet::new(), BTreeSet::new());
+        all.retain(|(_, reference, _)| references.insert(reference.clone()));
+        let (mut all, repeated): (Vec<_>, _) =
+            (all.into_iter()).partition(|(_, _, model)| kinds.insert(kind(model)));
+        all.extend(repeated);
         let sample = |(_, reference, model): (bool, String, ModelFile)| Sample {
             reference,
             name: model.name.clone(),
@@ -145,13 +149,12 @@ impl ModelTrial {
     }
 }
 
-/// Models of one kind run the same code in llama.cpp.
-fn kind(model: &ModelFile) -> (String, Option<&'static str>, [bool; 3]) {
-    let header = &model.header;
+/// Models of one kind mostly run the same code in llama.cpp. The vocabulary's size stands for the
+/// tokeniser.
+fn kind(model: &ModelFile) -> impl Ord + use<> {
+    let (header, summary) = (&model.header, &model.header.summary);
     let traits = [model.embeds(), header.reranks(), model.projector.is_some()];
-    (
-        header.architecture.clone(),
-        header.summary.quantization,
-        traits,
-    )
+    let vocabulary = (summary.table_parameters).checked_div(header.shape.embedding_length.into());
+    let weights = (summary.quantization, summary.is_mixture);
+    (header.architecture.clone(), weights, vocabulary, traits)
 }

@@ -49,6 +49,8 @@ enum State {
     /// The configuration has changed.
     Restart,
     Update(Arc<Staged>),
+    /// `mesh-node stop` has cancelled the trial.
+    Stopped,
 }
 
 impl State {
@@ -86,7 +88,7 @@ impl PageMaintenance {
     pub(crate) fn finish(&self) -> Option<PathBuf> {
         let state = self.state.borrow().clone();
         let done = match state {
-            State::Idle(_) | State::Preparing => return None,
+            State::Idle(_) | State::Preparing | State::Stopped => return None,
             State::Update(staged) => return self.activate(&staged),
             State::Restart => Ok(()),
             State::Leave(network) => {
@@ -111,6 +113,10 @@ impl PageMaintenance {
         };
         self.report(done);
         None
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        matches!(*self.state.borrow(), State::Stopped)
     }
 
     /// Ends a step. The page and the log show its failure.

@@ -352,6 +352,18 @@ fn write_private(path: &Path, text: &str) -> Result<()> {
     node::store::create(path, text.as_bytes()).with_context(|| path.display().to_string())
 }
 
+/// The lines of an installed service's file for the variables that this shell does not mention. An
+/// installer or a second terminal must not take the proxy away.
+#[cfg(any(unix, test))]
+fn kept_variables(file: Result<PathBuf>, name_in: fn(&str) -> Option<&str>) -> String {
+    let text = file.ok().and_then(|it| std::fs::read_to_string(it).ok());
+    #[expect(clippy::disallowed_methods, reason = "an empty variable counts here")]
+    let is_unset = |name: &str| std::env::var_os(name).is_none();
+    let is_kept = |line: &&str| name_in(line).is_some_and(is_unset);
+    let lines = text.iter().flat_map(|it| it.split_inclusive('\n'));
+    lines.filter(is_kept).collect()
+}
+
 /// A path as text, which the systems' files of services need.
 fn text(path: &Path) -> Result<&str> {
     let text = path

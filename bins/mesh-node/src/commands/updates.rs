@@ -17,10 +17,8 @@ use std::time::Duration;
 use update::{Package, Release, Version};
 
 const POLL: Duration = Duration::from_millis(100);
-/// A minute, for the node's stop and its next start. While it answers, its own limits apply.
+/// A minute, for the node's stop and its next start. At other times its own limits apply.
 const SILENT_POLLS_MAX: u32 = 600;
-/// A trial loads models, which may take an hour from a slow disk.
-const TRIAL_POLLS_MAX: u32 = 36_000;
 
 /// The package of this program.
 pub(super) fn package() -> Result<Package> {
@@ -99,8 +97,7 @@ fn update_running(home: &Path, before: &About, say: impl Fn(&str)) -> Result<Opt
         "The running node did not begin the update. Run `mesh-node stop`, then try again",
     )?;
     let (mut silent_polls, mut is_restarting) = (0, false);
-    let mut has_seen_trial = false;
-    while silent_polls < SILENT_POLLS_MAX + u32::from(has_seen_trial) * TRIAL_POLLS_MAX {
+    while silent_polls < SILENT_POLLS_MAX {
         std::thread::sleep(POLL);
         // In this order, an idle new version is never taken for the old one.
         let (status, about) = (ask(updater::Request::Status), running(home));
@@ -108,8 +105,7 @@ fn update_running(home: &Path, before: &About, say: impl Fn(&str)) -> Result<Opt
             return Ok(None);
         }
         let Ok(Some(about)) = about else {
-            silent_polls += 1;
-            has_seen_trial |= update::trial_folder(home).exists();
+            silent_polls += u32::from(!update::Trial::runs_in(home));
             continue;
         };
         if about.version != before.version {
@@ -117,7 +113,9 @@ fn update_running(home: &Path, before: &About, say: impl Fn(&str)) -> Result<Opt
         }
         match status.map(|it| (it.phase, it.failure)) {
             Ok((Phase::Idle, Some(failure))) => bail!("{failure}"),
-            Ok((Phase::Idle, None)) => bail!("The update was interrupted. Try again."),
+            Ok((Phase::Idle, None)) => {
+                bail!("The update was interrupted, or the release was withdrawn.")
+            }
             Ok((Phase::Restarting, _)) if !std::mem::replace(&mut is_restarting, true) => {
                 say("Waiting for running answers, then restarting…");
             }

@@ -6,7 +6,7 @@ use super::{THREADS_WAIT, configure};
 use crate::cli::Serve;
 use crate::file::File;
 use crate::{check, print};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use node::store::Home;
 use node::{LogTail, ModelTrial, Node, Sample};
 use std::ffi::OsString;
@@ -14,7 +14,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
-use update::Staged;
+use update::{Staged, Trial};
 
 /// Actors read their state only after they have started, and may fail then.
 const SETTLE: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ pub(crate) fn install(
     home: &Path,
     (flags, arguments): (&Serve, &[OsString]),
 ) -> Result<()> {
-    let _lock = Home::open(home)?;
+    let (_lock, trial) = (Home::open(home)?, Trial::begin(home)?);
     // Broken settings or a broken engine give nothing to compare with.
     let own = File::read(home).and_then(|(file, _)| {
         let (config, settings, options, _) = configure(home, &file, flags, &LogTail::default())?;
@@ -35,9 +35,11 @@ pub(crate) fn install(
     let own = own.ok().flatten();
     let samples = own.as_ref().map(ModelTrial::samples).unwrap_or_default();
     let references = Vec::from_iter(samples.iter().map(|it| &*it.reference));
-    let output = staged.try_out(home, arguments, &references)?;
     let run = |it: &Sample| own.as_ref()?.run(&it.reference).ok();
-    models::compare(&samples, &output, run)?;
+    let output = staged.try_out(&trial, arguments, &references);
+    let passed = output.map(|it| models::compare(&samples, &it, run));
+    ensure!(!trial.is_cancelled(), update::Error::Cancelled);
+    passed??;
     Ok(staged.activate()?)
 }
 

@@ -9,6 +9,7 @@
 //! Replacing `current` is the only step that affects the next start, and it is atomic. An update
 //! can therefore be killed at any point, and needs no recovery.
 
+mod fixed_path;
 mod package;
 mod releases;
 mod trial;
@@ -17,10 +18,11 @@ mod versions;
 #[cfg(test)]
 mod tests;
 
+pub use fixed_path::original_of;
 pub use package::Package;
 pub use releases::Release;
 pub use semver::Version;
-pub use trial::{TRIAL_FLAG, TRIAL_MODELS, TRIAL_PASSED, trial_folder};
+pub use trial::{TRIAL_FLAG, TRIAL_MODELS, TRIAL_PASSED, Trial};
 pub use versions::Staged;
 
 use std::io;
@@ -72,8 +74,8 @@ pub enum Error {
     /// Another process is staging a version in the same installation.
     #[error("Another update is running. Wait until it has finished.")]
     Busy,
-    /// The caller has cancelled the download.
-    #[error("The download was cancelled.")]
+    /// The download or the trial was cancelled.
+    #[error("The update was cancelled.")]
     Cancelled,
     /// The new program failed its trial, for this reason.
     #[error("The new version does not work on this computer, so the current one stays: {0}")]
@@ -96,6 +98,7 @@ impl Error {
 }
 
 /// Deletes a folder when dropped. If that fails, its next user deletes it.
+#[derive(Debug)]
 struct TempFolder(PathBuf);
 
 impl TempFolder {

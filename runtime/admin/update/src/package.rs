@@ -73,6 +73,10 @@ impl Package {
         self.about.system == "windows"
     }
 
+    pub(crate) fn is_for_linux(&self) -> bool {
+        self.about.system == "linux"
+    }
+
     /// The program of a version in this folder of versions.
     pub(crate) fn program_in(&self, root: &Path, version: &str) -> PathBuf {
         let suffix = if self.is_for_windows() { ".exe" } else { "" };
@@ -171,7 +175,12 @@ impl Package {
         let version = release.version();
         let (folder, archives) = (self.name(version), self.archives(version));
         let _lock = versions::stage(&root, release, &folder, &archives, is_cancelled)?;
-        Staged::open(&self.program_in(&root, &version.to_string()))
+        let mut staged = Staged::open(&self.program_in(&root, &version.to_string()))?;
+        for name in archives {
+            let hash = release.hash(&name)?.to_owned();
+            staged.archives.push((name, hash));
+        }
+        Ok(staged)
     }
 
     fn name(&self, version: &Version) -> String {

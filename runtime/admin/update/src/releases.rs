@@ -114,6 +114,10 @@ impl Release {
         Ok(self.entry(name)?.size)
     }
 
+    pub(crate) fn hash(&self, name: &str) -> Result<&str, Error> {
+        Ok(&self.entry(name)?.sha256)
+    }
+
     fn entry(&self, name: &str) -> Result<&Entry, Error> {
         let entry = self.manifest.files.get(name);
         entry.ok_or_else(|| Error::Unpublished(name.to_owned()))

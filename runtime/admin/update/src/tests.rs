@@ -138,10 +138,20 @@ mod installed {
         );
         let second = install(&root, "0.6.1");
         assert_eq!(package.successor().unwrap(), None);
+        let copy = package.copy_to_fixed_path(&first).unwrap().unwrap();
+        assert_eq!(crate::original_of(&copy).as_ref(), Some(&first));
+        fs::write(&second, "second").unwrap();
         Staged::open(&second).unwrap().activate().unwrap();
         assert_eq!(fs::read_to_string(root.join("current")).unwrap(), "0.6.1");
         let later = Package::of(&second).unwrap();
         assert_eq!(later.successor().unwrap(), None);
+        assert_eq!(package.copy_to_fixed_path(&first).unwrap(), None);
+        assert_eq!(
+            later.copy_to_fixed_path(&second).unwrap().as_ref(),
+            Some(&copy)
+        );
+        assert_eq!(fs::read_to_string(&copy).unwrap(), "second");
+        assert_eq!(crate::original_of(&copy).as_ref(), Some(&second));
         assert_eq!(later.current_program(), Some(first));
 
         // Neither a missing program nor a damaged file lets the first version open newer data.
@@ -168,7 +178,8 @@ mod installed {
         let migrate = r#"grep -q mine "$1/config.toml" && echo migrated >"$1/config.toml""#;
         let trial = |end: &str| {
             let script = format!("{migrate} && {end}");
-            let tried = staged.try_out(&home.0, &["-c".into(), script.into()], &["a", "b"]);
+            let trial = crate::Trial::begin(&home.0).unwrap();
+            let tried = staged.try_out(&trial, &["-c".into(), script.into()], &["a", "b"]);
             tried.and_then(|output| staged.activate().map(|()| output))
         };
         for (end, reason) in [

@@ -25,27 +25,73 @@ const OUTPUT_BYTES_MAX: u64 = 64 << 10;
 /// Deeper than any folder that a node creates. It stops links that form a loop.
 const DEPTH_MAX: u32 = 8;
 
-/// The folder that exists during a trial. A node deletes it at each start, in case of a kill.
-#[must_use]
-pub fn trial_folder(home: &Path) -> PathBuf {
+/// In the trial's folder: a file that is locked while it runs, and one that cancels it.
+const RUNNING: &str = "running";
+const CANCELLED: &str = "cancelled";
+
+/// A trial in progress. The node answers no commands meanwhile, so they look at its folder.
+#[derive(Debug)]
+pub struct Trial {
+    home: PathBuf,
+    // Windows deletes no open file, so this is dropped first.
+    _running: File,
+    folder: TempFolder,
+}
+
+impl Trial {
+    /// The caller must hold the home's lock.
+    ///
+    /// # Errors
+    /// The file system's.
+    pub fn begin(home: &Path) -> Result<Self, Error> {
+        let folder = TempFolder::new(folder_in(home))?;
+        let running = File::create(folder.0.join(RUNNING)).and_then(|it| it.lock().map(|()| it));
+        Ok(Self {
+            home: home.to_owned(),
+            _running: running.map_err(Error::io(&folder.0))?,
+            folder,
+        })
+    }
+
+    /// Whether one is in progress in this home.
+    #[must_use]
+    pub fn runs_in(home: &Path) -> bool {
+        File::open(folder_in(home).join(RUNNING)).is_ok_and(|it| it.try_lock_shared().is_err())
+    }
+
+    /// Cancels the one in this home. Returns whether there is one.
+    #[must_use]
+    pub fn cancel_in(home: &Path) -> bool {
+        Self::runs_in(home) && File::create(folder_in(home).join(CANCELLED)).is_ok()
+    }
+
+    /// Whether another process has cancelled it.
+    #[must_use]
+    pub fn is_cancelled(&self) -> bool {
+        self.folder.0.join(CANCELLED).exists()
+    }
+}
+
+/// A node deletes it at each start, in case of a kill.
+fn folder_in(home: &Path) -> PathBuf {
     home.join(EXPORTS).join("trial")
 }
 
 /// Returns the output of a passed trial.
 pub(crate) fn run(
     program: &Path,
-    home: &Path,
+    trial: &Trial,
     serve: &[OsString],
     models: &[&str],
 ) -> Result<String, Error> {
-    let folder = TempFolder::new(trial_folder(home))?;
+    let Trial { home, folder, .. } = trial;
     let (snapshot, log) = (folder.0.join("home"), folder.0.join("output"));
     copy_state(home, &snapshot)
         .and_then(|()| fs::write(snapshot.join(TRIAL_MODELS), models.join("\n")))
         .map_err(Error::io(&snapshot))?;
     let mut command = Command::new(program);
     command.args(serve).arg(format!("--{TRIAL_FLAG}"));
-    let status = wait(command.arg(&snapshot), &log, models.len() + 1)
+    let status = wait(command.arg(&snapshot), &log, models.len() + 1, trial)
         .map_err(|it| Error::Trial(it.to_string()))?;
     let mut output = Vec::new();
     File::open(&log)
@@ -63,7 +109,7 @@ pub(crate) fn run(
 }
 
 /// Each of the first `steps` outputs gives it more time.
-fn wait(command: &mut Command, log: &Path, steps: usize) -> io::Result<ExitStatus> {
+fn wait(command: &mut Command, log: &Path, steps: usize, trial: &Trial) -> io::Result<ExitStatus> {
     let log = File::create(log)?;
     let command = command.stdin(Stdio::null()).stdout(log.try_clone()?);
     let mut child = command.stderr(log.try_clone()?).spawn()?;
@@ -72,6 +118,9 @@ fn wait(command: &mut Command, log: &Path, steps: usize) -> io::Result<ExitStatu
     while polls < POLLS_MAX {
         if let Some(status) = child.try_wait()? {
             return Ok(status);
+        }
+        if trial.is_cancelled() {
+            child.kill()?;
         }
         std::thread::sleep(POLL);
         polls += 1;

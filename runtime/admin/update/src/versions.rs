@@ -2,7 +2,7 @@
 //! That is a symbolic link, or a text file on Windows.
 
 use crate::package::DESCRIPTION;
-use crate::{Error, Package, Release, TempFolder, Version, trial};
+use crate::{Error, Package, Release, TempFolder, Trial, Version, trial};
 use flate2::read::GzDecoder;
 use platform::files;
 use std::ffi::OsString;
@@ -22,6 +22,8 @@ const SPACE_FACTOR: u64 = 4;
 pub struct Staged {
     root: PathBuf,
     package: Package,
+    /// The names and hashes of its archives.
+    pub(crate) archives: Vec<(String, String)>,
 }
 
 impl Staged {
@@ -30,7 +32,11 @@ impl Staged {
         let missing = || Error::Trial(format!("its {DESCRIPTION} is missing or wrong"));
         let package = Package::of(program).map_err(|_| missing())?;
         let root = package.root().ok_or_else(missing)?;
-        Ok(Self { root, package })
+        Ok(Self {
+            root,
+            package,
+            archives: Vec::new(),
+        })
     }
 
     /// The new version.
@@ -39,24 +45,30 @@ impl Staged {
         self.package.version()
     }
 
+    /// Whether it is what this release offers. A withdrawn version may be published again.
+    #[must_use]
+    pub fn is_of(&self, release: &Release) -> bool {
+        (self.archives.iter()).all(|(name, hash)| release.hash(name).is_ok_and(|it| it == hash))
+    }
+
     /// The new program.
     #[must_use]
     pub fn program(&self) -> PathBuf {
         (self.package).program_in(&self.root, &self.version().to_string())
     }
 
-    /// Starts it on a snapshot of `home`, has it try these models, and returns what it prints. The
-    /// caller must hold the home's lock. `serve` are the arguments with which the node starts.
+    /// Starts it on a snapshot of the home, has it try these models, and returns what it prints.
+    /// `serve` are the arguments with which the node starts.
     ///
     /// # Errors
     /// Fails if the snapshot cannot be written, or the program does not become ready.
     pub fn try_out(
         &self,
-        home: &Path,
+        trial: &Trial,
         serve: &[OsString],
         models: &[&str],
     ) -> Result<String, Error> {
-        trial::run(&self.program(), home, serve, models)
+        trial::run(&self.program(), trial, serve, models)
     }
 
     /// Makes this the current version.

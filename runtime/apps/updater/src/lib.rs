@@ -262,6 +262,9 @@ impl Updater {
         let Some(is_agreed) = agreed.filter(|_| self.status.phase == Phase::Waiting) else {
             return Ok(());
         };
+        if let Some(members) = members() {
+            self.peers.keep_failures_of(&members);
+        }
         let (has_failed, is_late) = (
             self.peers.has_failed(),
             self.waiting_since + WAIT_MAX <= ctx.uptime(),

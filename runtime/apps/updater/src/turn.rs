@@ -73,6 +73,11 @@ impl Peers {
         !self.failed.is_empty()
     }
 
+    /// Forgets the failures of computers that have left or were removed.
+    pub(crate) fn keep_failures_of(&mut self, members: &BTreeSet<NodeId>) {
+        self.failed.retain(|it| members.contains(it));
+    }
+
     pub(crate) const fn is_asking(&self) -> bool {
         self.round.is_some()
     }

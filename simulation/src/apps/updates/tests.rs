@@ -137,6 +137,13 @@ fn bad_release_is_held_back_until_the_next_even_if_its_victim_is_gone() {
 }
 
 #[test]
+fn removed_member_holds_no_release_back() {
+    let mut mesh = beside_failed_member(1);
+    mesh.revoke(1);
+    assert_eq!(after(&mut mesh, HOUR)[0], 1);
+}
+
+#[test]
 fn superseded_download_is_not_installed() {
     for is_ordered in [false, true] {
         let mut mesh = beside_failed_member(0);

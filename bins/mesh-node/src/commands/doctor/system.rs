@@ -122,7 +122,9 @@ pub(super) fn firewall() -> Option<Finding> {
     if !cfg!(windows) {
         return None;
     }
-    let program = std::env::current_exe().ok()?;
+    let own = crate::file::own_program().ok()?;
+    let fixed = update::Package::of(own).ok().and_then(|it| it.fixed_path());
+    let program = fixed.unwrap_or_else(|| own.to_owned());
     let rules = Command::new("reg").args(["query", RULES]).output().ok()?;
     Some(of_rules(&String::from_utf8_lossy(&rules.stdout), &program))
 }

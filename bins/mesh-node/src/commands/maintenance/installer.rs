@@ -39,8 +39,14 @@ impl PageMaintenance {
     pub(super) fn activate(&self, staged: &Staged) -> Option<PathBuf> {
         let arguments = flags::for_restart(std::env::args_os().skip(1));
         let installed = trial::install(staged, &self.home, (&self.flags, &arguments));
-        installed.inspect_err(|why| self.fail_update(why)).ok()?;
-        Some(staged.program())
+        match installed {
+            Ok(()) => return Some(staged.program()),
+            Err(why) if matches!(why.downcast_ref(), Some(update::Error::Cancelled)) => {
+                self.state.send_replace(State::Stopped);
+            }
+            Err(why) => self.fail_update(&why),
+        }
+        None
     }
 
     fn inspect(&self) -> installer::State {
@@ -68,7 +74,11 @@ impl PageMaintenance {
             Command::Check | Command::Download => {
                 let before = self.cancellations.load(Relaxed);
                 let is_cancelled = || self.cancellations.load(Relaxed) != before;
-                let Some(release) = updates::newer_release(package)? else {
+                let release = updates::newer_release(package)?;
+                // Its files are deleted by the next download, unless they are still held.
+                let is_offered = |it: &Staged| release.as_ref().is_some_and(|of| it.is_of(of));
+                (self.staged).send_modify(|it| drop(it.take_if(|it| !is_offered(it))));
+                let Some(release) = release else {
                     return Ok(Report::Newer(None));
                 };
                 let version = release.version().to_string();
@@ -85,8 +95,9 @@ impl PageMaintenance {
             Command::Restart(version) => {
                 let staged = self.staged.send_replace(None);
                 let staged = staged.filter(|it| it.version().to_string() == *version);
-                let update =
-                    State::Update(Arc::new(staged.context("Nothing has been downloaded")?));
+                let update = State::Update(Arc::new(
+                    staged.context("The release has changed since its download")?,
+                ));
                 self.begin(update, || Ok(())).map_err(anyhow::Error::msg)?;
                 tracing::info!(target: "node", "restarting with version {version}");
                 Ok(Report::Restarting)

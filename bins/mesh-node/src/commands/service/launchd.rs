@@ -99,7 +99,14 @@ fn agent(service: &Service) -> Result<String> {
         let (name, value) = (escaped(name), escaped(value));
         format!("    <key>{name}</key><string>{value}</string>\n")
     });
-    let variables = String::from_iter(variables);
+    let kept = super::kept_variables(path(service), |line| {
+        Some(
+            line.strip_prefix("    <key>")?
+                .split_once("</key><string>")?
+                .0,
+        )
+    });
+    let variables = String::from_iter([kept].into_iter().chain(variables));
     Ok(format!(
         r#"<?xml version="1.0" encoding="UTF-8"?>
 <!DOCTYPE plist PUBLIC "-//Apple//DTD PLIST 1.0//EN" "http://www.apple.com/DTDs/PropertyList-1.0.dtd">

@@ -101,7 +101,10 @@ fn unit(service: &Service) -> Result<String> {
         let setting = quoted(&format!("{name}={value}")).replace("$$", "$");
         format!("Environment={setting}\n")
     };
-    let variables = String::from_iter(service.variables.iter().map(line));
+    let mut variables = super::kept_variables(path(service), |line| {
+        line.strip_prefix("Environment=\"")?.split('=').next()
+    });
+    variables.extend(service.variables.iter().map(line));
     Ok(format!(
         "[Unit]\n\
          Description=mesh-node: pools the models of people who trust each other\n\
