@@ -330,7 +330,7 @@ cuda: ## Build the CUDA module's package; GPUS=86-real for one architecture [deb
 PYTHON ?= python3
 
 try: ## Smoke-test the package on one node and on two [packaging]
-	[ "$$(uname -s)" != Linux ] || $(MEDIA)
+	[ "$$(uname -s)" != Linux ] || { $(MEDIA); }
 	$(PYTHON) tools/package/try.py "$(TARGET)/package"
 
 RELEASE = unshare --map-root-user --net --mount python3 -B tools/release/test_$(1).py \

@@ -31,6 +31,11 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - run: make setup
+      # Without its variables, a package would say that it was built from source.
+      - if: github.ref_type == 'tag'
+        run: |
+          grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+          python3 -B tools/release/inputs.py "${GITHUB_REF_NAME#v}" any any
       - run: make ${{ fromJSON(inputs.package).target || 'package' }}
       - uses: actions/upload-artifact@v7
         with:
@@ -55,10 +60,11 @@ jobs:
           name: built-${{ env.NAME }}
           path: target/package
       - if: runner.os == 'Windows'
-        run: choco install --no-progress make
+        run: python tools/package/try.py target/package
       - if: fromJSON(inputs.package).test-container
         run: apt-get update && apt-get install --yes python3-venv
-      - run: make try PYTHON=${{ runner.os == 'Windows' && 'python' || 'python3' }}
+      - if: runner.os != 'Windows'
+        run: make try
       - if: env.NAME == 'linux-x86_64'
         run: |
           sudo apt-get update

@@ -32,6 +32,9 @@ jobs:
     runs-on: ubuntu-24.04
     container: rust:1.95.0-bookworm
     timeout-minutes: 120
+    env:
+      RELEASE_URL: ${{ vars.RELEASE_URL }}
+      RELEASE_KEY: ${{ vars.RELEASE_KEY }}
     steps:
       - uses: actions/checkout@v7
       - run: make setup

@@ -15,7 +15,7 @@ mkdir -p "$folder"
 # shellcheck disable=SC2162 # Without -r a backslash joins two lines.
 while read path digest; do
   package=$folder/$(basename "$path" .conda)
-  curl -fsS --retry 3 -o "$package.zip" "https://conda.anaconda.org/conda-forge/$path"
+  curl -fsSL --retry 3 -o "$package.zip" "https://conda.anaconda.org/conda-forge/$path"
   echo "$digest  $package.zip" | sha256sum --check --quiet
   python3 -m zipfile -e "$package.zip" "$package"
   tar -C "$folder" --zstd -xf "$package"/pkg-*.tar.zst

@@ -20,7 +20,7 @@ mkdir -p "$folder/packages" "$folder/lib"
 # Without -r a backslash joins two lines.
 while read path digest; do
   package=$folder/packages/$(basename "$path")
-  curl -fsS --retry 3 -o "$package" "http://deb.debian.org/debian/pool/main/$path"
+  curl -fsSL --retry 3 -o "$package" "http://deb.debian.org/debian/pool/main/$path"
   echo "$digest  $package" | sha256sum --check --quiet
   dpkg-deb --extract "$package" "$folder/packages"
 done <<'PACKAGES'

@@ -54,7 +54,18 @@ unix() {
   cp "$built"/mesh-{node,relay} "$new"
   [ "$system" != linux ] || cp bins/mesh-relay/mesh-relay.service "$new"
   case $system in
-    darwin) cp "$llama"/lib/lib{llama,mtmd,ggml}*.dylib "$llama"/backends/*.so "$new/lib" ;;
+    darwin)
+      # Each library has three names, and is loaded by the one that it states.
+      for library in "$llama"/lib/lib{llama,mtmd,ggml}*.dylib; do
+        cp "$library" "$new/lib/$(basename "$(otool -D "$library" | tail -n 1)")"
+      done
+      cp "$llama"/backends/*.so "$new/lib"
+      # Without a certificate, macOS would otherwise take each build for another program.
+      for program in mesh-node mesh-relay; do
+        codesign --force --sign - --identifier $program \
+          --requirements "=designated => identifier \"$program\"" "$new/$program"
+      done
+      ;;
     linux)
       # Links of libraries become files: some programs unpack no links.
       for library in "$llama"/lib*/lib{llama,mtmd,ggml}*.so.0; do
@@ -71,7 +82,8 @@ unix() {
   for shell in bash zsh fish; do
     "$new/mesh-node" completions $shell >"$new/completions/mesh-node.$shell"
   done
-  tar -C "$folder" -czf "$new.tar.gz" "$name"
+  # Otherwise macOS adds a file for each one's extended attributes.
+  COPYFILE_DISABLE=1 tar -C "$folder" -czf "$new.tar.gz" "$name"
   printf '%s\n' "$new.tar.gz"
 }
 

@@ -35,7 +35,8 @@ case $system in
     export MACOSX_DEPLOYMENT_TARGET=13.3 CMAKE_OSX_DEPLOYMENT_TARGET=13.3
     # llama.cpp and Ollama build for Intel's Macs without Metal too.
     [ "$(uname -m)" = arm64 ] || export GGML_METAL=OFF
-    export RUSTFLAGS=-Clink-arg=-Wl,-rpath,@executable_path/lib
+    # The second is for the program's copy in the installation's folder `running`.
+    export RUSTFLAGS=-Clink-arg=-Wl,-rpath,@executable_path/lib,-rpath,@executable_path/../current/lib
     "${build[@]}" portable
     ;;
   windows)

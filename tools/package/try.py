@@ -21,7 +21,10 @@ from variants import try_variants
 def kept(packages, program, folder):
     """The system runs it."""
     if sys.platform != "win32":
-        is_kept(Node([program], folder / "kept"))
+        version = program.parent.name.split("-")[2]
+        shutil.copytree(program.parent, folder / "versions" / version)
+        (folder / "versions/current").symlink_to(version)
+        is_kept(Node([folder / "versions/current/mesh-node"], folder / "kept"))
         return
     (setup,) = packages.glob("*-setup.exe")
     subprocess.run([setup, "/S"], check=True)

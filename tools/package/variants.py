@@ -60,7 +60,9 @@ def write_model(file: Path) -> None:
 def scores(program: Path, model: Path, kernels: str) -> tuple[str, list[float]]:
     """The node's status, and how likely the best first tokens of an answer are."""
     node = Node([program], model.with_name("variants"))
-    node.serve(f"--model={model}", f"--kernels={kernels}", "--gpu-layers=0")
+    flags = f"--model={model}", f"--kernels={kernels}", "--gpu-layers=0"
+    # Metal would still take the products of a long prompt.
+    node.serve(*flags, environment={"GGML_METAL_DEVICES": "0"})
     try:
         body = {"model": model.stem, "max_tokens": 1, "logprobs": True, "top_logprobs": 8}
         messages = [{"role": "user", "content": "The quick brown fox jumps. " * 4}]

@@ -22,4 +22,5 @@ for file in "$folder"/mesh-*; do
 done
 # These go last, so that they never list a missing package.
 gh release upload "$tag" --clobber "$folder"/{install.sh,manifest.json,manifest.json.minisig}
-gh release edit "$tag" --draft=false
+# A draft that had a manifest already was withdrawn.
+grep -q '^manifest.json.minisig ' <<<"$published" || gh release edit "$tag" --draft=false

@@ -95,7 +95,7 @@ class CleanRoot(Fixture):
         (self.top / "root" / CERTIFICATES).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(Path("/") / CERTIFICATES, self.top / "root" / CERTIFICATES)
         node("update")
-        shutil.rmtree(self.top / "root/anna/.local/lib/mesh-node/0.7.0")
+        shutil.rmtree(self.top / "root/anna/.local/lib/mesh-node/0.6.0")
         self.assertEqual(json.loads(node("--json", "status"))["version"], "0.7.1")
         node("models", "unload", "builtin")
         self.assertIn("PONG", node(*QUESTION))

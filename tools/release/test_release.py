@@ -175,6 +175,11 @@ class Release(Fixture):
         self.succeeds(self.install())
         self.assertEqual(Path(f"{self.assets()}.log").read_text().count(first.name), 1)
 
+    def test_late_platform_does_not_publish_a_withdrawn_release(self):
+        self.release(platform="macos-aarch64")
+        self.release()
+        self.assertEqual(Path(f"{self.assets()}.log").read_text().count("--draft=false"), 1)
+
     def test_late_platform_gets_the_latest_release_that_has_it(self):
         self.release("0.6.9")
         for version in ("0.6.10", "0.6.11"):
@@ -299,6 +304,8 @@ class Release(Fixture):
         self.assertIn("will start automatically", self.succeeds(self.install(invitation)))
         self.release("0.6.1", program=PROGRAM)
         self.user["HTTPS_PROXY"] = "http://anna:secret@127.0.0.1:9"
+        self.succeeds(self.install(version="0.6.1"))
+        del self.user["HTTPS_PROXY"]
         self.succeeds(self.install(version="0.6.1"))
         unit = self.home / ".config/systemd/user/mesh-node.service"
         self.assertIn("/current/mesh-node", unit.read_text())
