@@ -218,7 +218,7 @@ fn entry_that_stops_shares_its_last_counts() {
         });
         entry
     });
-    let ask = |entry: &Node| call(&entry.public, CHAT, &key, &chat(7, 1, false)).status;
+    let ask = |entry: &Node| call(&entry.public, ("POST", CHAT), &key, &chat(7, 1, false)).status;
     assert_eq!([(); 3].map(|()| ask(&first)), [200; 3]);
     first.signal("TERM");
     assert!(first.wait());
