@@ -52,6 +52,8 @@ case $system in
     exit 1
     ;;
 esac
-# Built together with the node, it would link llama.cpp's libraries.
-[ "$system" = windows ] || cargo build --locked --profile dist -p mesh-relay
+# Built together with the node, it would link llama.cpp's libraries, and could not be copied alone.
+# Most of it is a community's node, which computes nothing, so its size matters more than its speed.
+[ "$system" = windows ] ||
+  cargo build --locked --profile dist --config 'profile.dist.opt-level="s"' -p mesh-relay
 tools/package/assemble.sh "$system" "$built" "$folder"
