@@ -32,7 +32,7 @@
 //! | Held          | serves, later all      | serves, later all        | serves, later own        |
 //! | Names         | later all              | later own                | later own                |
 //! | Cards         | later all              | later own                | ·                        |
-//! | Unwritten     | ·                      | ·                        | ·                        |
+//! | Unwritten     | later all              | ·                        | ·                        |
 //! | Depart        | later all              | later own                | later own                |
 //! | Reached       | later all              | later all                | later own                |
 //! | Signaler      | later all, names       | later names              | ·                        |

@@ -545,7 +545,8 @@ fn come_back(bench: &mut Fixture, row: &str) -> Cell {
                 .filter(|message| matches!(message, Message::Store(store::Command::Commit { .. })));
             let write = writes.next().unwrap();
             let did = bench.returned(write, ReturnReason::NoActor);
-            then(bench, &did, at(Micros::from_secs(5)), &[Write])
+            assert_eq!(did, [TellPublisher], "it keeps the revocation meanwhile");
+            then(bench, &[], at(Micros::from_secs(5)), &[Write])
         }
         "Another Returned" => others_return(bench),
         _ => panic!("no such row: {row}"),

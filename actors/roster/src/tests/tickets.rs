@@ -108,7 +108,7 @@ fn write_failure_blocks_issuing_but_not_revoking() {
     assert_eq!(rows(&mut bench), []);
     let ticket = issue(&mut bench, "a", None);
     bench.tell(revoke(ticket.key()));
-    assert_eq!(bench.commit(false), [Write, Reply]);
+    assert_eq!(bench.commit(false), [Write, Reply, TellPublisher]);
     let answers = kernel::told!(
         std::mem::take(&mut bench.sent),
         Message::Control(messages::ports::control::Command::Answer { answer, .. }) => *answer
