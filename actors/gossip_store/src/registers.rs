@@ -562,12 +562,17 @@ pub(crate) const fn class_of(kind: Kind) -> Option<RecordClass> {
     }
 }
 
-/// Whether records of this kind never expire. Prompts, permissions, keys, revocations and targets
-/// are ended by a permanent record instead of a tombstone.
+/// Whether records of this kind never expire. Prompts, permissions, limits, keys, revocations and
+/// targets are ended by a permanent record instead of a tombstone.
 const fn is_lasting(kind: Kind) -> bool {
     matches!(
         kind,
-        Kind::PROMPT | Kind::TOOL_PERMISSION | Kind::REVOCATION | Kind::KEY | Kind::TARGET
+        Kind::PROMPT
+            | Kind::TOOL_PERMISSION
+            | Kind::REVOCATION
+            | Kind::LIMIT
+            | Kind::KEY
+            | Kind::TARGET
     )
 }
 

@@ -231,3 +231,10 @@ fn tombstone_from_lagging_clock_deletes_stored_record() {
     assert_eq!(into.len(), 0);
     into.invariants();
 }
+
+#[test]
+fn limit_outlasts_its_owners_absence() {
+    let mut limit = prompt_of(0, "carla", WALL - 2 * TOMBSTONE_AGE_MAX, Some("x"));
+    limit.record.kind = Kind::LIMIT;
+    assert!(!crate::registers::has_lapsed(Wall(WALL), &limit));
+}

@@ -168,16 +168,10 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
             .filter(may_invite)
             .map(|it| it.of_guests()),
     );
-    let person = key_of_person(&network, &whom)?;
-    tickets.extend(person);
-    // An owner who misses this removal may give them replacements. A person's key voids those too,
-    // unless that owner knows the computer by an earlier ticket with another name.
-    let unnamed = plan
-        .removed
-        .iter()
-        .filter(|it| person.is_none() || !it.earlier.is_empty());
-    let random = crate::random()?;
-    tickets.extend((unnamed.chain(&going)).map(|it| Holder::from(it.node).key(random)));
+    tickets.extend(key_of_person(&network, &whom)?);
+    // An owner who misses this removal may give them replacements, also under another name.
+    let (gone, random) = (plan.removed.iter().chain(&going), crate::random()?);
+    tickets.extend(gone.map(|it| Holder::from(it.node).key(random)));
     let report = change_members(node, network.id, &renewals, &tickets)?;
     let name = |member: &&MemberFact| network.names.node(member.node);
     let removed = plan.removed.iter().chain(&going).map(name);

@@ -71,7 +71,7 @@ impl Stored {
             Some(*node) != me && !is_over && !revoked.iter().any(|it| basis.depends_on(*it))
         });
         let members = members.map(|(node, name, credential)| {
-            let rights = format!("models, as a {}", credential.rank().name());
+            let rights = format!("models, as {}", credential.rank().name());
             row(
                 format!("member:{node}"),
                 &name,
