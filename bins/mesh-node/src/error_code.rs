@@ -24,6 +24,7 @@ pub(crate) fn of(error: &anyhow::Error) -> &str {
         (cause.downcast_ref().map(Error::code))
             .or_else(|| cause.downcast_ref().map(HomeError::code))
             .or(of_console)
+            .or_else(|| cause.is::<hub::HubError>().then_some("hub_error"))
             .or_else(|| cause.is::<Usage>().then_some(USAGE))
     }
     error.chain().find_map(code).unwrap_or(FAILED)

@@ -150,7 +150,7 @@ impl Executor for Hosts {
 }
 
 impl ActorFactory for Collector {
-    fn build(&self, child: &Child, incarnation: Incarnation) -> Result<HostArgs, String> {
+    fn build(&self, child: &Child, incarnation: Incarnation) -> Result<HostArgs, kernel::Failure> {
         let unborn = self.0.locked().unborn.remove(&incarnation);
         let (ctx, gauge) = unborn.ok_or("an incarnation without a context")?;
         let machine = super::build(&self.1, &child.seed, ctx).ok_or("no machine")?;

@@ -609,6 +609,7 @@ fn an_error_has_one_code_whether_the_node_runs_or_not() {
         for words in [&["banana"][..], &["rewind", "router"], &["run", "builtin"]] {
             assert_eq!(code(home, words), "usage");
         }
+        assert_eq!(code(home, &["launch", "codex"]), "usage");
         assert_eq!(code(home, &["admin", "grant", "ben"]), "member_not_found");
         assert_eq!(code(home, &["restore", "no-such-file"]), "failed");
         assert_eq!(code(home, &["limit", "--unset", "ben"]), "limit_not_found");
@@ -1017,6 +1018,28 @@ fn guests_of_a_void_replacement_go_when_a_member_brings_the_news() {
         let members = json_of(&kim, &["members"]).to_string();
         !members.contains(&pad.id) && !members.contains(&hal.id)
     });
+}
+
+#[test]
+fn a_persons_removal_voids_a_replacement_under_another_name() {
+    let [mut anna, mut kim, ..] = two_owners();
+    let (bobs, start_anna) = (link(&anna, "bob"), switch_off(&mut anna));
+    let gils = link(&kim, "gil");
+    let [mut pad, mut phone] = ["pad", "phone"].map(|it| joined(it, &gils));
+    let [start_kim, _, start_pad] = [&mut kim, &mut phone, &mut pad].map(switch_off);
+    out(&pad.home, &["join", "--no-start", &bobs]);
+    let (mut anna, mut pad) = (start_anna(), start_pad());
+    wait_for_role(&anna, "bob/pad", "controller");
+    let start_pad = switch_off(&mut pad);
+    out(&anna, &["remove", "bob"]);
+    let start_anna = switch_off(&mut anna);
+    let kim = start_kim();
+    let code = code_for(&json_of(&kim, &["remove", "gil/phone"]), "gil/pad");
+    let anna = start_anna();
+    until("Kim has heard of it", || {
+        !out(&kim, &["members"]).contains("/pad")
+    });
+    cannot_return(&anna, &start_pad(), &code);
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub(super) fn run(home: &Path, launch: &Launch, as_json: bool) -> Result<Output>
     let agent = launch.agent;
     ensure!(
         launch.print || !as_json,
-        "`--json` works only together with `--print`."
+        crate::error_code::Usage("`--json` works only together with `--print`.")
     );
     let program = (!launch.print).then(|| find(agent)).transpose()?;
     if client(home).running()?.is_none() {

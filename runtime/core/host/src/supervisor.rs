@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 /// Builds actors for supervisors, and receives their lifecycle reports.
 pub trait ActorFactory: Send + Sync {
     /// Builds the host arguments for a child.
-    fn build(&self, child: &Child, incarnation: Incarnation) -> Result<HostArgs, String>;
+    fn build(&self, child: &Child, incarnation: Incarnation) -> Result<HostArgs, kernel::Failure>;
     /// Called when an incarnation has started.
     fn started(&self, who: Address, incarnation: Incarnation, actor: ActorRef<Envelope>);
     /// Called when an incarnation has exited or failed to start.
@@ -137,7 +137,7 @@ impl Supervisor {
             Ok(args) => Host::spawn_linked(None, Host, args, me.get_cell())
                 .await
                 .map_err(|error| error.to_string()),
-            Err(why) => Err(why),
+            Err(why) => Err(why.to_string()),
         };
         match spawned {
             Ok((actor, _task)) => {

@@ -7,7 +7,9 @@ use crate::driver::{DriverFactory, Port};
 use crate::panics::guard;
 use crate::recipient::Gauge;
 use crate::supervisor::{ActorFactory, Supervise, Supervisor};
-use kernel::{Child, Ctx, Effect, Entropy, Exit, How, Incarnation, Origin, Signer, Source};
+use kernel::{
+    Child, Ctx, Effect, Entropy, Exit, Failure, How, Incarnation, Origin, Signer, Source,
+};
 use messages::{Address, Branch, LAST_STOP, Message, Seed};
 use platform::Locked;
 use ractor::{Actor, ActorRef};
@@ -154,7 +156,7 @@ struct NodeActors {
 type Starting = (Arc<Gauge>, Option<Port>);
 
 impl ActorFactory for NodeActors {
-    fn build(&self, child: &Child, incarnation: Incarnation) -> Result<HostArgs, String> {
+    fn build(&self, child: &Child, incarnation: Incarnation) -> Result<HostArgs, Failure> {
         let at = child.at;
         let (mut own_port, mut recording) = (None, None);
         let body = if child.seed == Seed::Driver {
@@ -171,11 +173,11 @@ impl ActorFactory for NodeActors {
             let machine = if let Seed::App(seed) = &child.seed {
                 // A panicking constructor must not take down the supervisor and its other actors.
                 let built = guard(|| self.config.drivers.app(seed, ctx));
-                built.map_err(|place| format!("its constructor panicked {place}"))?
+                built.map_err(|place| Failure(format!("its constructor panicked {place}")))?
             } else {
                 (self.config.machines)(&child.seed, ctx)
             };
-            let machine = machine.ok_or_else(|| format!("{at} is no machine"))?;
+            let machine = machine.ok_or_else(|| Failure(format!("{at} is no machine")))?;
             recording = self.directory.recorder().start(at, || Origin {
                 node: self.config.signer.node(),
                 at,

@@ -22,8 +22,8 @@ pub use found::Found;
 pub use settings::{Helpers, LlamaSettings};
 pub use splits::helpers_of;
 pub use splits::{Computer, can_split, least, read_group, why_unsplittable};
-pub use tuning::Tuner;
 pub use tuning::{CacheChoice, Kernels, MemoryLimits, ModelTuning, Speculation, Tuning};
+pub use tuning::{Tuner, UnknownWord};
 
 mod cores;
 mod fit;

@@ -28,7 +28,7 @@ const CALLS: &str = "; tool calls ";
 /// A draft waits so long for the missing file of its chat. Nobody can see or delete it meanwhile.
 const ORPHAN_WAIT: Duration = Duration::from_secs(30 * 86_400);
 
-/// The first line. Version 0.5 wrote no other, and none of the fields that have a default.
+/// The first line. A stored draft may have no other, and lack the fields that have a default.
 #[derive(Serialize, Deserialize)]
 struct Draft {
     browser: String,

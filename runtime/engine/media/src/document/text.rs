@@ -33,12 +33,11 @@ fn is_control(byte: &u8) -> bool {
 
 fn guess(bytes: &[u8]) -> &'static Encoding {
     // The first megabytes of a long text may be pure ASCII.
-    let end = bytes
-        .len()
-        .min(Encoding::ascii_valid_up_to(bytes) + SAMPLE_BYTES);
+    let ascii = Encoding::ascii_valid_up_to(bytes);
+    let end = bytes.len().min(ascii + SAMPLE_BYTES);
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Allow);
-    // The sample, or a truncated file, may end within a character.
-    detector.feed(&bytes[..end], false);
+    // The sample, or a truncated file, may end within a character, but hardly within its first.
+    detector.feed(&bytes[..end], end - ascii < char::MAX_LEN_UTF8);
     detector.guess(None, Utf8Detection::Allow)
 }
 

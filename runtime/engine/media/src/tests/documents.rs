@@ -120,6 +120,11 @@ fn detects_text_encoding() {
 }
 
 #[test]
+fn last_letter_is_no_cut_character_if_all_before_is_ascii() {
+    assert_eq!(read(b"name\r\ncaf\xe9").text, "name\ncafé");
+}
+
+#[test]
 fn nul_byte_corrupts_only_one_character() {
     let latin = b"Caf\xe9 rent is due on the first of May, and the water bill a week later.\n";
     for text in [

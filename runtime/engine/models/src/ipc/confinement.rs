@@ -34,11 +34,11 @@ impl Confinement {
 }
 
 impl TryFrom<FromChild> for Confinement {
-    type Error = String;
+    type Error = crate::ipc::process::ProcessError;
 
-    fn try_from(frame: FromChild) -> Result<Self, String> {
+    fn try_from(frame: FromChild) -> Result<Self, Self::Error> {
         let FromChild::Confined { holds, lacks } = frame else {
-            return Err("it sent an unexpected reply".to_owned());
+            return Err("it sent an unexpected reply".to_owned().into());
         };
         let owned = |list: List<Label<_>, _>| list.iter().map(ToString::to_string).collect();
         Ok(Self {

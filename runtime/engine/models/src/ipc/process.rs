@@ -246,7 +246,7 @@ pub fn confinement(
     command: &[String],
     environment: &[(String, String)],
 ) -> Result<Confinement, ProcessError> {
-    Ok(ask(command, environment, &[ToChild::Confine])?.try_into()?)
+    ask(command, environment, &[ToChild::Confine])?.try_into()
 }
 
 /// Extracts up to `most` bytes of a document's text, and a list of omissions, in a sandboxed child

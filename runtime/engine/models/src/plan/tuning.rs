@@ -96,33 +96,42 @@ impl Speculation {
     pub const WORDS: [&str; 3] = ["auto", "always", "off"];
 }
 
-fn of_word<T, const N: usize>(word: &str, words: [&str; N], values: [T; N]) -> Result<T, String> {
+/// A setting's value is none of these words.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("use one of {}", .0.join(", "))]
+pub struct UnknownWord(Vec<&'static str>);
+
+fn of_word<T, const N: usize>(
+    word: &str,
+    words: [&'static str; N],
+    values: [T; N],
+) -> Result<T, UnknownWord> {
     let mut all = words.into_iter().zip(values);
     let found = all.find(|(known, _)| known.eq_ignore_ascii_case(word.trim()));
-    (found.map(|(_, value)| value)).ok_or_else(|| format!("use one of {}", words.join(", ")))
+    (found.map(|(_, value)| value)).ok_or_else(|| UnknownWord(words.to_vec()))
 }
 
 impl FromStr for CacheChoice {
-    type Err = String;
+    type Err = UnknownWord;
 
-    fn from_str(word: &str) -> Result<Self, String> {
+    fn from_str(word: &str) -> Result<Self, UnknownWord> {
         let [f16, q8, q4] = [CacheType::F16, CacheType::Q8_0, CacheType::Q4_0].map(Self::Fixed);
         of_word(word, Self::WORDS, [Self::Auto, f16, q8, q4])
     }
 }
 
 impl FromStr for Speculation {
-    type Err = String;
+    type Err = UnknownWord;
 
-    fn from_str(word: &str) -> Result<Self, String> {
+    fn from_str(word: &str) -> Result<Self, UnknownWord> {
         of_word(word, Self::WORDS, [Self::Auto, Self::Always, Self::Off])
     }
 }
 
 impl FromStr for Kernels {
-    type Err = String;
+    type Err = UnknownWord;
 
-    fn from_str(word: &str) -> Result<Self, String> {
+    fn from_str(word: &str) -> Result<Self, UnknownWord> {
         of_word(
             word,
             Self::WORDS,
