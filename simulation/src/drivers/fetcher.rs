@@ -63,6 +63,12 @@ impl Numbered {
         (0..Self::COUNT).map(Self).find(|it| it.id() == id)
     }
 
+    pub(crate) fn with_weights(weights: u64) -> Option<Self> {
+        (0..Self::COUNT)
+            .map(Self)
+            .find(|it| it.weights() == weights)
+    }
+
     pub(crate) fn named(name: &str) -> Option<Self> {
         name.strip_prefix("model-")?.parse().ok().map(Self)
     }

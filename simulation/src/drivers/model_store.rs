@@ -1,6 +1,7 @@
 //! The library's simulated driver: model files, the `served` file and the active inventory.
 
 use super::DriverOut;
+use super::fetcher::Numbered;
 use super::processes::Processes;
 use super::store::{Disk, DiskFault};
 use crate::event::{Driven, Time};
@@ -51,7 +52,7 @@ impl Files {
             name,
             path: path.to_owned(),
             repo,
-            bytes: file.gib << 30,
+            bytes: Numbered::with_weights(file.weights).map_or(file.gib << 30, Numbered::bytes),
             id: if is_checked {
                 id_of(file.weights)
             } else {
