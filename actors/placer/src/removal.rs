@@ -62,7 +62,8 @@ impl Removals {
     ) -> Option<ModelId> {
         let removed = self.advance_round(now, planned, copies, entropy);
         let others = planned.computers.iter().filter(|it| it.node != planned.me);
-        let rounds = others.filter_map(|it| it.holdings.and_then(|it| Some((it, it.removal?))));
+        let rounds =
+            (others.clone()).filter_map(|it| it.holdings.and_then(|it| Some((it, it.removal?))));
         let before = std::mem::take(&mut self.promises);
         for (theirs, (model, number)) in rounds {
             let Some(((_, target, plan), copy)) =
@@ -73,10 +74,15 @@ impl Removals {
             let is_needed = plan.keepers.len() <= target.copies.max(1).into();
             let stays =
                 removed != Some(model) && (is_needed || !copy.is_unwanted(now.mono, target));
-            // The same weights may lack the projector that the other copy has.
+            // The same weights may lack the other copy's projector. Then they count only beside a
+            // promise from somebody who has it.
             let leaving = theirs.copies.iter().find(|it| it.model == model);
-            let is_whole = copy.verified >= Some(leaving.map_or(0, |it| it.bytes));
-            if stays && is_whole && plan.keepers.contains(&planned.me) {
+            let mut promises = others.clone().filter_map(|it| it.holdings);
+            let counts = |bytes| {
+                leaving.is_none_or(|it| it.bytes <= bytes)
+                    || promises.any(|it| it.promises.contains(&number))
+            };
+            if stays && copy.verified.is_some_and(counts) && plan.keepers.contains(&planned.me) {
                 if !before.contains(&number) {
                     copy.promised_until = now.mono + LEASE;
                 }
@@ -100,18 +106,22 @@ impl Removals {
             (copy.is_unwanted(now.mono, target) && is_free && keepers.count() >= needed)
                 .then_some((model, needed, plan))
         });
-        let removable = Vec::from_iter(removable);
+        let mut removable = Vec::from_iter(removable);
+        removable.sort_by_key(|it| it.0);
         let is_fresh = |it: &Round| {
             let slept = Micros(now.wall.0.abs_diff(it.began.wall.0));
             now.mono.since(it.began.mono).max(slept) < ROUND
         };
+        let last = self.round.map(|it| it.model);
         let running = self
             .round
             .take()
             .filter(is_fresh)
             .and_then(|round| Some((round, removable.iter().find(|it| it.0 == round.model)?)));
         let Some((round, (model, needed, plan))) = running else {
-            self.round = removable.first().map(|(model, ..)| Round {
+            // In turns, or a copy for which nobody promises would keep all others here.
+            let next = removable.iter().find(|it| Some(it.0) > last);
+            self.round = next.or_else(|| removable.first()).map(|(model, ..)| Round {
                 model: *model,
                 number: entropy.number(),
                 began: now,

@@ -182,6 +182,27 @@ fn follows_its_transition_table() {
 }
 
 #[test]
+fn bare_weights_promise_beside_a_whole_copy() {
+    let mut all = [CopyState::Own, CopyState::Leaving, CopyState::Own].map(|it| holdings(Some(it)));
+    (all[1].removal, all[2].promises) = (Some((MODEL, 7)), List::truncated([7]));
+    let mut bare = Pair::new(CopyState::Own, CopyState::Leaving);
+    bare.copies.get_mut(&MODEL).unwrap().verified = Some(9);
+    let (targets, computers) = (targets(2), computers(&all));
+    let planned = Planned {
+        me: NodeId([0; 32]),
+        targets: &targets,
+        plans: &plan(&targets, &computers),
+        computers: &computers,
+    };
+    let now = Now {
+        mono: Mono(0),
+        wall: Wall(0),
+    };
+    (bare.removals).advance(now, &planned, &mut bare.copies, &mut bare.entropy);
+    assert_eq!(bare.removals.promises, [7]);
+}
+
+#[test]
 fn promises_only_what_the_disk_is_known_to_hold() {
     let mut pair = Pair::new(CopyState::Own, CopyState::Leaving);
     pair.all[1].removal = Some((MODEL, 7));

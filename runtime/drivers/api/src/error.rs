@@ -398,6 +398,10 @@ impl ApiError {
             // The JavaScript libraries of OpenAI and Anthropic would sleep until midnight.
             headers.insert("x-should-retry", HeaderValue::from_static("false"));
         }
+        if self.status == 503 {
+            // Idle connections of refused clients would keep the others out.
+            headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
         if self.status == 401 {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
