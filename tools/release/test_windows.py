@@ -120,7 +120,8 @@ class Windows(Fixture):
         it.out("stop")
         self.release("0.6.3")
         it.out("update")
-        self.assertEqual(sorted(os.listdir(it.root)), [".lock", "0.6.2", "0.6.3", "current"])
+        left = [".lock", "0.6.2", "0.6.3", "current", "running"]
+        self.assertEqual(sorted(os.listdir(it.root)), left)
 
     def test_service_restarts_the_new_version_and_can_end_it(self):
         it = self.it
@@ -130,7 +131,7 @@ class Windows(Fixture):
         serve = ["serve", "--engine=scripted", "--model=scripted", f"--api=127.0.0.1:{it.port}"]
         service = subprocess.Popen(it.command(serve, "mesh-node-background.exe"), **QUIET)
         self.addCleanup(service.kill)
-        for is_victim in (lambda path: "updates" in path, lambda path: "updates" not in path):
+        for is_victim in (lambda path: "running" in path, lambda path: "updates" not in path):
             until(it.is_ready)
             before = processes("serve")
             (victim,) = (number for number, path in before.items() if is_victim(path))
@@ -144,7 +145,7 @@ class Windows(Fixture):
 
     def test_old_version_returns_if_the_new_one_crashes(self):
         self.release("0.6.1", source="int main(void) { __builtin_abort(); }")
-        self.fails(self.it.run("update"), "does not start on this computer")
+        self.fails(self.it.run("update"), "does not work on this computer")
         self.assert_serves("0.6.0")
 
     def test_kill_at_each_step_leaves_a_node_that_starts(self):
@@ -164,7 +165,7 @@ class Windows(Fixture):
             "switch": lambda: it.current() == "0.6.1",
         }.items():
             with self.subTest(step):
-                (node,) = processes("serve")
+                (node,) = (at for at, path in processes("serve").items() if "running" in path)
                 it.spawn("update")
                 until(has_begun, step=0.001)
                 os.kill(node, signal.SIGKILL)

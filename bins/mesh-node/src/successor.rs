@@ -20,15 +20,7 @@ pub(crate) fn continue_as(program: &Path, arguments: Vec<OsString>) -> io::Resul
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build()?;
     let _ignored = runtime.block_on(async { crate::signals::StopSignals::new(true) })?;
-    let mut command = Command::new(program);
-    if let Some(original) = update::original_of(program) {
-        // The copy has no libraries beside it.
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let folders = [original.with_file_name("")].into_iter();
-        let folders = std::env::join_paths(folders.chain(std::env::split_paths(&path)));
-        command.env("PATH", folders.map_err(io::Error::other)?);
-    }
-    let code = command.args(arguments).status()?.code();
+    let code = Command::new(program).args(arguments).status()?.code();
     let code = code.and_then(|it| u8::try_from(it).ok());
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
 }

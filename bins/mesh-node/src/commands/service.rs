@@ -81,7 +81,8 @@ fn variables() -> Vec<(String, String)> {
     };
     let all = names
         .filter_map(with_value)
-        .chain(crate::llama::for_drivers());
+        .chain(crate::llama::for_drivers())
+        .filter(|(_, value)| !value.is_empty());
     // A line break would begin another setting of the service.
     all.filter(|(name, value)| ![name, value].iter().any(|it| it.contains(char::is_control)))
         .collect()
@@ -227,7 +228,7 @@ fn remove(service: &Service) -> Result<()> {
 /// Ends the node of a home, also one that reads its models and does not hear commands yet.
 fn end(home: &Path) -> Result<()> {
     for _ in 0..LOOKS {
-        if runs(home)? {
+        if update::Trial::runs_in(home) || runs(home)? {
             return stop(home).map(drop);
         }
         if !home.exists() {
@@ -358,7 +359,10 @@ fn write_private(path: &Path, text: &str) -> Result<()> {
 fn kept_variables(file: Result<PathBuf>, name_in: fn(&str) -> Option<&str>) -> String {
     let text = file.ok().and_then(|it| std::fs::read_to_string(it).ok());
     #[expect(clippy::disallowed_methods, reason = "an empty variable counts here")]
-    let is_unset = |name: &str| std::env::var_os(name).is_none();
+    let is_unset = |name: &str| {
+        let spellings = [name.to_uppercase(), name.to_lowercase()];
+        spellings.iter().all(|it| std::env::var_os(it).is_none())
+    };
     let is_kept = |line: &&str| name_in(line).is_some_and(is_unset);
     let lines = text.iter().flat_map(|it| it.split_inclusive('\n'));
     lines.filter(is_kept).collect()

@@ -7,11 +7,14 @@
 use crate::Package;
 use crate::package::DESCRIPTION;
 use crate::versions;
+use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
-/// In the folder of versions. On Windows, an older version's libraries must not lie beside it.
+/// In the folder of versions.
 const FOLDER: &str = "running";
+/// Several nodes of one installation may start together.
+const LOCK: &str = ".lock";
 
 impl Package {
     /// The path of the copy. Linux needs none, and neither does a package that cannot update.
@@ -21,8 +24,8 @@ impl Package {
         Some(self.program_in(&root, FOLDER))
     }
 
-    /// Makes the copy equal to `program`, which is this package's, and returns its path. Only the
-    /// current version may run from there: see [`original_of`].
+    /// Copies `program`, which is this package's, with the libraries that Windows looks for beside
+    /// it. Returns the copy. Only the current version may run from there: see [`original_of`].
     ///
     /// # Errors
     /// The file system's.
@@ -31,9 +34,21 @@ impl Package {
         let Some(copy) = self.fixed_path().filter(is_current) else {
             return Ok(None);
         };
-        if fs::read(&copy).ok() != Some(fs::read(program)?) {
-            replace(&copy, program)?;
+        let folder = copy.with_file_name("");
+        fs::create_dir_all(&folder)?;
+        let lock = File::create(folder.join(LOCK))?;
+        lock.lock()?;
+        let mut kept = vec![folder.join(LOCK)];
+        for entry in fs::read_dir(program.with_file_name(""))? {
+            let (from, name) = entry.map(|it| (it.path(), it.file_name()))?;
+            if from == program || from.extension().is_some_and(|it| it == "dll") {
+                replace(&folder.join(&name), &from)?;
+                kept.push(folder.join(name));
+            }
         }
+        let all = fs::read_dir(&folder)?.flatten().map(|it| it.path());
+        all.filter(|it| !kept.contains(it))
+            .for_each(|it| drop(fs::remove_file(it)));
         Ok(Some(copy))
     }
 }
@@ -50,19 +65,14 @@ pub fn original_of(copy: &Path) -> Option<PathBuf> {
     folder.join(DESCRIPTION).is_file().then_some(program)
 }
 
-/// Windows can rename a program that runs, but not overwrite or delete it.
-fn replace(copy: &Path, program: &Path) -> io::Result<()> {
-    let folder = copy.with_file_name("");
-    fs::create_dir_all(&folder)?;
-    let [new, old] = ["new", "old"].map(|it| folder.join(format!("{it}-{}", std::process::id())));
-    let replaced = fs::copy(program, &new).and_then(|_| {
-        let _ = fs::rename(copy, &old);
-        fs::rename(&new, copy)
-    });
-    for left in fs::read_dir(&folder)?.flatten().map(|it| it.path()) {
-        if left != copy {
-            let _ = fs::remove_file(left);
-        }
+/// Windows can rename a file that a process runs from, but not overwrite or delete it.
+fn replace(copy: &Path, original: &Path) -> io::Result<()> {
+    if fs::read(copy).ok() == Some(fs::read(original)?) {
+        return Ok(());
     }
-    replaced
+    let _ = fs::rename(
+        copy,
+        copy.with_added_extension(std::process::id().to_string()),
+    );
+    fs::copy(original, copy).map(drop)
 }

@@ -141,6 +141,7 @@ mod installed {
         let copy = package.copy_to_fixed_path(&first).unwrap().unwrap();
         assert_eq!(crate::original_of(&copy).as_ref(), Some(&first));
         fs::write(&second, "second").unwrap();
+        fs::write(second.with_file_name("llama.dll"), "").unwrap();
         Staged::open(&second).unwrap().activate().unwrap();
         assert_eq!(fs::read_to_string(root.join("current")).unwrap(), "0.6.1");
         let later = Package::of(&second).unwrap();
@@ -151,6 +152,7 @@ mod installed {
             Some(&copy)
         );
         assert_eq!(fs::read_to_string(&copy).unwrap(), "second");
+        assert!(copy.with_file_name("llama.dll").exists());
         assert_eq!(crate::original_of(&copy).as_ref(), Some(&second));
         assert_eq!(later.current_program(), Some(first));
 
