@@ -176,9 +176,16 @@ impl Run<'_> {
         }
         failures.extend(self.reference.unwanted_packets(&self.mesh));
         failures.extend(self.reference.unwanted_work(&self.mesh));
+        let nodes = 0..self.mesh.world.nodes.len();
+        let offers = |mesh: &Mesh| Vec::from_iter(nodes.clone().map(|it| mesh.offers(it)));
+        let agreed = offers(&self.mesh);
         self.mesh.ask_for_limits();
         self.mesh.run_for(ANSWER);
         failures.extend(features::limit_differences(&self.mesh));
+        // A download is offered a moment after it is whole, and its members hear of that later.
+        if offers(&self.mesh) != agreed {
+            failures.extend(self.await_agreement(limit, Reference::differences));
+        }
         let reference = &mut self.reference;
         reference.rest = Some(Baseline::new(&self.mesh, reference));
         if std::mem::take(&mut reference.since).faults > 0 {
