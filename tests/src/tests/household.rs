@@ -1025,7 +1025,11 @@ fn a_persons_removal_voids_a_replacement_under_another_name() {
     let [mut anna, mut kim, ..] = two_owners();
     let (bobs, start_anna) = (link(&anna, "bob"), switch_off(&mut anna));
     let gils = link(&kim, "gil");
-    let [mut pad, mut phone] = ["pad", "phone"].map(|it| joined(it, &gils));
+    let [mut pad, mut phone] = ["pad", "phone"].map(|it| {
+        let node = Node::serve(&home(None, it), &["--join", &gils]);
+        wait_for_role(&kim, &format!("gil/{it}"), "controller");
+        node
+    });
     let [start_kim, _, start_pad] = [&mut kim, &mut phone, &mut pad].map(switch_off);
     out(&pad.home, &["join", "--no-start", &bobs]);
     let (mut anna, mut pad) = (start_anna(), start_pad());

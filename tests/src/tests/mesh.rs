@@ -35,6 +35,35 @@ fn a_node_that_left_a_network_knows_nothing_of_it_and_may_come_again() {
 }
 
 #[test]
+fn an_import_brings_networks_to_a_new_computer_that_has_started_once() {
+    let (a, old, new) = (
+        scripted(&Folder::new(), "0", &[]),
+        Folder::new(),
+        Folder::new(),
+    );
+    let run_once = |home: &Folder, flags: &[&str]| {
+        let mut node = Node::serve(home, flags);
+        out(&node, &["stop"]);
+        assert!(node.wait());
+    };
+    run_once(&old, &[]);
+    run_once(&old, &["--join", &ticket(&a)]);
+    let [identity, state] = ["identity", "state"].map(|kind| {
+        let file = old
+            .path()
+            .join(format!("{kind}.export"))
+            .display()
+            .to_string();
+        out(&old, &[kind, "export", &file]);
+        file
+    });
+    out(&new, &["identity", "import", &identity]);
+    run_once(&new, &[]);
+    out(&new, &["state", "import", &state, "--keep-access"]);
+    Node::serve(&new, &[]).wait_for_model("scripted", true);
+}
+
+#[test]
 fn a_revoked_ticket_cuts_its_holder_at_once_and_for_good() {
     let (home_a, home_b) = (Folder::new(), Folder::new());
     // The node uses the port that its home remembers, so that the ticket's addresses outlive a

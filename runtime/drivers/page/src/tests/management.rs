@@ -317,11 +317,11 @@ async fn only_a_browser_that_is_logged_in_reads_requests_and_acts() {
     }
     let lost = crate::management::failed(operations::ActorError::Timeout.into());
     assert_eq!(lost.object()["error"]["code"], "timeout");
+    let plain = act("Content-Type: text/plain", "{}").await;
+    plain.is("415 unsupported_content");
     control.stop().await;
     let restart = json!({ "restart": { "actor": "router" } }).to_string();
     act(JSON, &restart).await.is("503 service_unavailable");
-    let plain = act("Content-Type: text/plain", "{}").await;
-    plain.is("415 unsupported_content");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -153,9 +153,10 @@ fn merge_unless_left(
 ) -> Result<Vec<NetworkId>, HomeError> {
     let database = Database::open(home)?;
     let here = database.state()?;
-    let mut left = Vec::new();
+    // A database that has counted fewer starts is a new one, and has left nothing.
+    let (mut left, is_later) = (Vec::new(), here.boot() >= state.boot().max(1));
     for (network, contents) in state.contents() {
-        let was_left = contents.joined && here.boot() > 0 && here.joined().all(|it| it != network);
+        let was_left = contents.joined && is_later && here.joined().all(|it| it != network);
         let was_given_up = database.row(&left_row(network))?.is_some();
         if is_used && (was_left || was_given_up) {
             state.forget(network);

@@ -37,7 +37,10 @@ fn guess(bytes: &[u8]) -> &'static Encoding {
     let end = bytes.len().min(ascii + SAMPLE_BYTES);
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Allow);
     // The sample, or a truncated file, may end within a character, but hardly within its first.
-    detector.feed(&bytes[..end], end - ascii < char::MAX_LEN_UTF8);
+    detector.feed(
+        &bytes[..end],
+        (1..char::MAX_LEN_UTF8).contains(&(end - ascii)),
+    );
     detector.guess(None, Utf8Detection::Allow)
 }
 
