@@ -317,7 +317,9 @@ async fn only_a_browser_that_is_logged_in_reads_requests_and_acts() {
     }
     let lost = crate::management::failed(operations::ActorError::Timeout.into());
     assert_eq!(lost.object()["error"]["code"], "timeout");
-    let plain = act("Content-Type: text/plain", "{}").await;
+    // Each of these two ends its connection.
+    let plain = format!("{known}\nContent-Type: text/plain");
+    let plain = Client::once(stage.at.console, "POST", "/api/actions", &plain, "{}").await;
     plain.is("415 unsupported_content");
     control.stop().await;
     let restart = json!({ "restart": { "actor": "router" } }).to_string();
