@@ -36,7 +36,8 @@ case $system in
     # llama.cpp and Ollama build for Intel's Macs without Metal too.
     [ "$(uname -m)" = arm64 ] || export GGML_METAL=OFF
     # The second is for the program's copy in the installation's folder `running`.
-    export RUSTFLAGS=-Clink-arg=-Wl,-rpath,@executable_path/lib,-rpath,@executable_path/../current/lib
+    paths=-rpath,@executable_path/lib,-rpath,@executable_path/../current/lib
+    export RUSTFLAGS=-Clink-arg=-Wl,$paths
     "${build[@]}" portable
     ;;
   windows)

@@ -73,7 +73,7 @@ impl Peers {
         !self.failed.is_empty()
     }
 
-    /// Forgets the failures of computers that have left or were removed.
+    /// Forgets the failures of computers that are not members.
     pub(crate) fn keep_failures_of(&mut self, members: &BTreeSet<NodeId>) {
         self.failed.retain(|it| members.contains(it));
     }
