@@ -134,37 +134,14 @@ fn merge_suspended(database: &Database, state: &State, node: NodeId) -> Result<(
 ///
 /// # Errors
 /// [`HomeError`]. The same import can be repeated.
-pub fn import_state(home: &Home, state: State, node: NodeId) -> Result<Restored, HomeError> {
+pub fn import_state(home: &Home, state: &State, node: NodeId) -> Result<Restored, HomeError> {
     let mut target = Target::begin(home)?;
     let rules = state.rules.iter();
     for (name, content) in rules.filter(|(name, _)| RULE_FILES.contains(&name.as_str())) {
         target.offer(name, content)?;
     }
-    let left = merge_unless_left(home, state, node, target.is_used)?;
-    target.finish(node, left)
-}
-
-/// Returns the networks that it has skipped, because this node has left them since.
-fn merge_unless_left(
-    home: &Home,
-    mut state: State,
-    node: NodeId,
-    is_used: bool,
-) -> Result<Vec<NetworkId>, HomeError> {
-    let database = Database::open(home)?;
-    let here = database.state()?;
-    // A database that has counted fewer starts is a new one, and has left nothing.
-    let (mut left, is_later) = (Vec::new(), here.boot() >= state.boot().max(1));
-    for (network, contents) in state.contents() {
-        let was_left = contents.joined && is_later && here.joined().all(|it| it != network);
-        let was_given_up = database.row(&left_row(network))?.is_some();
-        if is_used && (was_left || was_given_up) {
-            state.forget(network);
-            left.extend(contents.joined.then_some(network));
-        }
-    }
-    merge_suspended(&database, &state, node)?;
-    Ok(left)
+    merge_suspended(&Database::open(home)?, state, node)?;
+    target.finish(node, Vec::new())
 }
 
 /// Restores a backup into a folder. Another node's files there are moved aside if `replaces`.
@@ -179,7 +156,7 @@ pub fn restore(
 ) -> Result<Restored, BackupError> {
     let Checked {
         signer,
-        state,
+        mut state,
         key_files,
     } = check(&mut backup)?;
     let (node, home) = (signer.node(), Home::open(folder)?);
@@ -201,7 +178,18 @@ pub fn restore(
         let file = name.strip_prefix(HOME_FOLDER).filter(|it| is_carried(it));
         Ok(file.map_or(Ok(()), |file| target.offer(file, &content))?)
     })?;
-    let left = merge_unless_left(&home, state, node, target.is_used)?;
+    let database = Database::open(&home)?;
+    let here = database.state()?;
+    let mut left = Vec::new();
+    for (network, contents) in state.contents() {
+        let was_left = contents.joined && here.boot() > 0 && here.joined().all(|it| it != network);
+        let was_given_up = database.row(&left_row(network))?.is_some();
+        if target.is_used && (was_left || was_given_up) {
+            state.forget(network);
+            left.extend(contents.joined.then_some(network));
+        }
+    }
+    merge_suspended(&database, &state, node)?;
     Ok(target.finish(node, left)?)
 }
 
