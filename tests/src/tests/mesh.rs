@@ -22,13 +22,24 @@ fn a_node_that_left_a_network_knows_nothing_of_it_and_may_come_again() {
     refused_with(&b, &["leave", network], "stop");
     assert_eq!(out(&b, &["stop"]), "stopped\n");
     assert!(b.wait());
+    let export = home.path().join("export");
+    out(&home, &["state", "export", export.to_str().unwrap()]);
     let left = out(&home, &["leave", network]);
+    out(&home, &["state", "import", export.to_str().unwrap()]);
     assert_eq!(left, format!("left {network}\n"));
     refused_with(&home, &["leave", network], "has not joined");
     let known = out(&home, &["state", "check"]);
     assert!(!known.contains(network), "{known}");
-    let b = Node::serve(&home, &["--join", &ticket(&a)]);
+    let mut b = Node::serve(&home, &["--join", &ticket(&a)]);
     b.wait_for_model("scripted", true);
+    out(&b, &["stop"]);
+    assert!(b.wait());
+    let imported = json_of(&home, &["state", "import", export.to_str().unwrap()]);
+    assert_eq!(
+        imported["left"],
+        serde_json::json!([]),
+        "it has joined again"
+    );
 }
 
 #[test]

@@ -155,18 +155,24 @@ pub(super) fn restore(home: &Path, file: &Path, replaces: bool, keeps: bool) -> 
     let from = fs::File::open(file).with_context(at)?;
     let restored = backup::restore(home, from, replaces).with_context(at)?;
     let node = restored.node;
-    let left: Vec<String> = restored.left.iter().map(ToString::to_string).collect();
-    let json = json!({ "node": node.to_string(), "file": file, "left": left });
-    let mut output = Output::new(json, [format!("Restored computer {node}.")]);
-    for network in left {
-        output = output.note(format!(
-            "Network {network} was not restored, because this computer has left it. To join again, \
-             ask for a new invitation."
-        ));
-    }
+    let json = json!({ "node": node.to_string(), "file": file });
+    let output = Output::new(json, [format!("Restored computer {node}.")]);
+    let output = with_left(output, &restored.left);
     let output =
         output.note("If you moved to a new computer, do not start mesh-node on the old one again.");
     super::access::with_restored(home, with_kept(output, &restored.kept), keeps)
+}
+
+/// Adds which networks were skipped.
+pub(super) fn with_left(mut output: Output, left: &[messages::NetworkId]) -> Output {
+    output.json["left"] = left.iter().map(ToString::to_string).collect();
+    output.notes.extend(left.iter().map(|network| {
+        format!(
+            "Network {network} was not restored, because this computer has left it. To join again, \
+             ask for a new invitation."
+        )
+    }));
+    output
 }
 
 /// Adds which entries the home has kept as they were.

@@ -71,9 +71,10 @@ pub(super) fn import_state(home: &Path, file: &Path, keeps: bool) -> Result<Outp
     let node = id_of(&identity_of(home)?);
     let home = Home::open(home)?;
     let state = State::open(&read(file, STATE_BYTES_MAX)?, node).with_context(|| at(file))?;
-    let restored = node::store::backup::import_state(&home, &state, node)?;
+    let restored = node::store::backup::import_state(&home, state, node)?;
+    let output = imported("imported the state of", node, file);
     let output = super::backup::with_kept(
-        imported("imported the state of", node, file),
+        super::backup::with_left(output, &restored.left),
         &restored.kept,
     );
     // The list needs the folder's lock.

@@ -134,14 +134,38 @@ fn merge_suspended(database: &Database, state: &State, node: NodeId) -> Result<(
 ///
 /// # Errors
 /// [`HomeError`]. The same import can be repeated.
-pub fn import_state(home: &Home, state: &State, node: NodeId) -> Result<Restored, HomeError> {
+pub fn import_state(home: &Home, state: State, node: NodeId) -> Result<Restored, HomeError> {
     let mut target = Target::begin(home)?;
     let rules = state.rules.iter();
     for (name, content) in rules.filter(|(name, _)| RULE_FILES.contains(&name.as_str())) {
         target.offer(name, content)?;
     }
-    merge_suspended(&Database::open(home)?, state, node)?;
-    target.finish(node, Vec::new())
+    let left = merge_unless_left(home, state, node, false)?;
+    target.finish(node, left)
+}
+
+/// Returns the networks that it has skipped, because this node has left them since. Not every
+/// departure has a record, so `infers` counts any network that a started node lacks as left.
+fn merge_unless_left(
+    home: &Home,
+    mut state: State,
+    node: NodeId,
+    infers: bool,
+) -> Result<Vec<NetworkId>, HomeError> {
+    let database = Database::open(home)?;
+    let (here, mut left) = (database.state()?, Vec::new());
+    for (network, contents) in state.contents() {
+        let is_inferred = infers && contents.joined && here.boot() > 0;
+        let was_left =
+            (is_inferred || database.has_left(network)?) && here.joined().all(|it| it != network);
+        let was_given_up = database.row(&left_row(network))?.is_some();
+        if was_left || was_given_up {
+            state.forget(network);
+            left.extend(contents.joined.then_some(network));
+        }
+    }
+    merge_suspended(&database, &state, node)?;
+    Ok(left)
 }
 
 /// Restores a backup into a folder. Another node's files there are moved aside if `replaces`.
@@ -156,7 +180,7 @@ pub fn restore(
 ) -> Result<Restored, BackupError> {
     let Checked {
         signer,
-        mut state,
+        state,
         key_files,
     } = check(&mut backup)?;
     let (node, home) = (signer.node(), Home::open(folder)?);
@@ -178,18 +202,7 @@ pub fn restore(
         let file = name.strip_prefix(HOME_FOLDER).filter(|it| is_carried(it));
         Ok(file.map_or(Ok(()), |file| target.offer(file, &content))?)
     })?;
-    let database = Database::open(&home)?;
-    let here = database.state()?;
-    let mut left = Vec::new();
-    for (network, contents) in state.contents() {
-        let was_left = contents.joined && here.boot() > 0 && here.joined().all(|it| it != network);
-        let was_given_up = database.row(&left_row(network))?.is_some();
-        if target.is_used && (was_left || was_given_up) {
-            state.forget(network);
-            left.extend(contents.joined.then_some(network));
-        }
-    }
-    merge_suspended(&database, &state, node)?;
+    let left = merge_unless_left(&home, state, node, target.is_used)?;
     Ok(target.finish(node, left)?)
 }
 
