@@ -164,7 +164,8 @@ impl Router {
 
 /// Long enough for the provider's load report to arrive.
 const BACKOFF: Micros = Micros::from_secs(1);
-/// How long a request waits for a provider that has gone. Enough for an update or a reboot.
-const RESTART: Micros = Micros::from_secs(90);
+/// How long a request waits for a provider that has gone. An update may drain for ten minutes, and
+/// then tries the new version.
+const RESTART: Micros = Micros::from_secs(20 * 60);
 /// A dispatch scans the whole queue, so one for each repeated query would take quadratic time.
 const DISPATCH_EVERY: Micros = Micros::from_millis(50);

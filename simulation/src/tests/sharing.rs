@@ -118,6 +118,27 @@ fn suspended_answers_outlast_a_long_wait_and_the_loss_of_a_provider() {
     check_batch(&mut mesh, &clients);
 }
 
+#[test]
+fn background_answers_wait_for_an_update_of_every_provider_but_not_for_ever() {
+    for (minutes, is_open) in [(12, true), (21, false)] {
+        let mut mesh = pool(8);
+        let clients = batch(&mut mesh, 12, true);
+        mesh.run_for(secs(2));
+        mesh.kill(0);
+        mesh.kill(1);
+        mesh.run_for(secs(minutes * 60));
+        assert!(
+            clients
+                .iter()
+                .all(|it| mesh.answer(*it).is_open() == is_open)
+        );
+        if is_open {
+            mesh.start(0);
+            check_batch(&mut mesh, &clients);
+        }
+    }
+}
+
 fn is_served(mesh: &mut Mesh, node: usize) -> bool {
     let client = ask_as(mesh, node, "shared-1", 1);
     !finish(mesh, client).text.is_empty()
