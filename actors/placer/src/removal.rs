@@ -10,7 +10,7 @@ use crate::plan::{Assignment, Computer};
 use kernel::{Entropy, sometimes};
 use messages::{Micros, ModelId, Mono, NodeId, Now, Target};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Enough for a record to reach every member, and for the answers to return.
 const ROUND: Micros = Micros::from_secs(20);
@@ -19,6 +19,8 @@ pub(crate) const LEASE: Micros = Micros::from_secs(60);
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Removals {
     round: Option<Round>,
+    /// The copies for which a round has ended without enough promises.
+    unanswered: BTreeSet<ModelId>,
     /// No round starts before this, because an earlier incarnation may have promised.
     pub(crate) not_before: Mono,
     pub(crate) promises: Vec<u64>,
@@ -63,17 +65,24 @@ impl Removals {
         let removed = self.advance_round(now, planned, copies, entropy);
         let others = planned.computers.iter().filter(|it| it.node != planned.me);
         let rounds =
-            (others.clone()).filter_map(|it| it.holdings.and_then(|it| Some((it, it.removal?))));
+            (others.clone()).filter_map(|it| Some((it.node, it.holdings?, it.holdings?.removal?)));
         let before = std::mem::take(&mut self.promises);
-        for (theirs, (model, number)) in rounds {
+        for (node, theirs, (model, number)) in rounds {
             let Some(((_, target, plan), copy)) =
                 (planned.each().find(|it| it.0 == model)).zip(copies.get_mut(&model))
             else {
                 continue;
             };
             let is_needed = plan.keepers.len() <= target.copies.max(1).into();
-            let stays =
-                removed != Some(model) && (is_needed || !copy.is_unwanted(now.mono, target));
+            let is_keeper = plan.keepers.contains(&planned.me)
+                && (is_needed || !copy.is_unwanted(now.mono, target));
+            // If the keepers cannot promise, the best of those that want to leave stands in.
+            let better = plan
+                .online
+                .iter()
+                .find(|it| [planned.me, node].contains(it));
+            let stands_in = self.unanswered.contains(&model) && better == Some(&planned.me);
+            let stays = removed != Some(model) && (is_keeper || stands_in);
             // The same weights may lack the other copy's projector. Then they count only beside a
             // promise from somebody who has it.
             let leaving = theirs.copies.iter().find(|it| it.model == model);
@@ -82,7 +91,7 @@ impl Removals {
                 leaving.is_none_or(|it| it.bytes <= bytes)
                     || promises.any(|it| it.promises.contains(&number))
             };
-            if stays && copy.verified.is_some_and(counts) && plan.keepers.contains(&planned.me) {
+            if stays && copy.verified.is_some_and(counts) {
                 if !before.contains(&number) {
                     copy.promised_until = now.mono + LEASE;
                 }
@@ -113,6 +122,13 @@ impl Removals {
             now.mono.since(it.began.mono).max(slept) < ROUND
         };
         let last = self.round.map(|it| it.model);
+        let expired = self.round.filter(|it| !is_fresh(it));
+        self.unanswered.extend(expired.map(|it| it.model));
+        let is_unwanted = |model: &ModelId| {
+            let mut all = planned.each().filter(|it| it.0 == *model);
+            all.any(|it| (copies.get(model)).is_some_and(|copy| copy.is_unwanted(now.mono, it.1)))
+        };
+        self.unanswered.retain(is_unwanted);
         let running = self
             .round
             .take()

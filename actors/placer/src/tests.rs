@@ -46,18 +46,15 @@ fn holdings(state: Option<CopyState>) -> Holdings {
     }
 }
 
-fn computers(all: &[Holdings]) -> Vec<Computer<'_>> {
-    let computer = |(number, holdings): (u8, _)| {
-        let has_it = Holdings::state_of(holdings, MODEL).is_some_and(CopyState::is_on_disk);
+fn computers<'a>(all: &'a [Holdings]) -> Vec<Computer<'a>> {
+    let computer = |(number, holdings): (u8, &'a Holdings)| {
+        let held = holdings.copies.iter().filter(|it| it.state.is_on_disk());
         Computer {
             node: NodeId([number; 32]),
             holdings: Some(holdings),
             is_available: true,
             is_stalled: false,
-            copies: has_it
-                .then_some((MODEL, Presence::Online))
-                .into_iter()
-                .collect(),
+            copies: held.map(|it| (it.model, Presence::Online)).collect(),
         }
     };
     (0..).zip(all).map(computer).collect()
@@ -81,9 +78,10 @@ fn ranks_by_fit_wakefulness_and_speed() {
     );
 }
 
-/// Node 0, beside node 1.
+/// Node 0, beside others.
 struct Pair {
-    all: [Holdings; 2],
+    all: Vec<Holdings>,
+    target: u8,
     removals: Removals,
     copies: BTreeMap<ModelId, LocalCopy>,
     entropy: Entropy,
@@ -91,19 +89,22 @@ struct Pair {
 
 impl Pair {
     fn new(own: CopyState, other: CopyState) -> Self {
-        let all = [own, other].map(|it| holdings(Some(it)));
+        let all = Vec::from([own, other].map(|it| holdings(Some(it))));
         let mut copy = LocalCopy::restore(&all[0].copies[0]);
         copy.verified = Some(u64::MAX);
         Self {
             copies: [(MODEL, copy)].into(),
             all,
+            target: 1,
             removals: Removals::default(),
             entropy: Entropy::from_number(1),
         }
     }
 
     fn advance(&mut self, mono: Micros, wall: Micros) -> Option<ModelId> {
-        let (targets, computers) = (targets(1), computers(&self.all));
+        let [(_, target)] = targets(self.target);
+        let targets = Vec::from_iter(self.copies.keys().map(|it| (*it, target.clone())));
+        let computers = computers(&self.all);
         let planned = Planned {
             me: NodeId([0; 32]),
             targets: &targets,
@@ -183,23 +184,44 @@ fn follows_its_transition_table() {
 
 #[test]
 fn bare_weights_promise_beside_a_whole_copy() {
-    let mut all = [CopyState::Own, CopyState::Leaving, CopyState::Own].map(|it| holdings(Some(it)));
-    (all[1].removal, all[2].promises) = (Some((MODEL, 7)), List::truncated([7]));
     let mut bare = Pair::new(CopyState::Own, CopyState::Leaving);
-    bare.copies.get_mut(&MODEL).unwrap().verified = Some(9);
-    let (targets, computers) = (targets(2), computers(&all));
-    let planned = Planned {
-        me: NodeId([0; 32]),
-        targets: &targets,
-        plans: &plan(&targets, &computers),
-        computers: &computers,
-    };
-    let now = Now {
-        mono: Mono(0),
-        wall: Wall(0),
-    };
-    (bare.removals).advance(now, &planned, &mut bare.copies, &mut bare.entropy);
+    bare.all.push(holdings(Some(CopyState::Own)));
+    (bare.all[1].removal, bare.all[2].promises) = (Some((MODEL, 7)), List::truncated([7]));
+    (bare.target, bare.copies.get_mut(&MODEL).unwrap().verified) = (2, Some(9));
+    bare.advance(Micros::ZERO, Micros::ZERO);
     assert_eq!(bare.removals.promises, [7]);
+}
+
+#[test]
+fn best_of_two_whole_copies_stands_in_for_a_keeper_that_does_not_promise() {
+    for (speed, promises) in [(1_000, vec![7]), (10, vec![])] {
+        let mut pair = Pair::new(CopyState::Leaving, CopyState::Leaving);
+        pair.all.push(holdings(Some(CopyState::Own)));
+        (pair.all[0].budget.speed, pair.all[1].removal) = (speed, Some((MODEL, 7)));
+        pair.advance(Micros::ZERO, Micros::ZERO);
+        assert!(pair.removals.promises.is_empty(), "the keeper may answer");
+        pair.advance(LEASE, LEASE);
+        assert_eq!(pair.removals.promises, promises);
+    }
+}
+
+#[test]
+fn copy_for_which_nobody_promises_gives_the_next_one_its_turn() {
+    let models = [MODEL, ModelId([10; 32])];
+    let mut pair = Pair::new(CopyState::Leaving, CopyState::Own);
+    for it in &mut pair.all {
+        it.copies = List::truncated(models.map(|model| Holding {
+            model,
+            ..it.copies[0]
+        }));
+    }
+    let restored = LocalCopy::restore(&pair.all[0].copies[1]);
+    pair.copies.insert(models[1], restored);
+    let rounds = [0, 1, 2].map(|round| {
+        pair.advance(LEASE.times(round), LEASE.times(round));
+        pair.removals.published().unwrap().0
+    });
+    assert_eq!(rounds, [models[0], models[1], models[0]]);
 }
 
 #[test]
