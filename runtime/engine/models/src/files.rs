@@ -242,9 +242,11 @@ pub fn after_move(reference: &str, home: &Path) -> Option<String> {
         .ancestors()
         .filter(|it| it.ends_with(platform::home::MODELS));
     let mut ends = folders.filter_map(|it| stored.strip_prefix(it.parent()?).ok());
-    let home = std::path::absolute(home).ok()?;
+    let home = std::path::absolute(home)
+        .ok()
+        .filter(|_| !stored.exists())?;
     let end = ends.find(|end| Digests::of(&home).has_moved(&home.join(end), stored))?;
-    (!stored.exists()).then(|| format!("{name}{}", home.join(end).display()))
+    Some(format!("{name}{}", home.join(end).display()))
 }
 
 /// The display name for a reference, or `None` if no such file exists.

@@ -3,7 +3,7 @@
 //! `cache/digests` in the home has one line per file: digest, length, two times and path.
 //! It is safe to delete.
 
-use super::Stamp;
+use super::{Checked, Stamp};
 use data_encoding::HEXLOWER;
 use messages::Digest;
 use platform::Locked;
@@ -102,7 +102,10 @@ impl Digests {
             let since = it.modified?.duration_since(SystemTime::UNIX_EPOCH).ok()?;
             Some((it.length, since.as_secs()))
         };
-        row.is_some_and(|it| facts(it.stamp) == facts(now))
+        // A copy has a new time.
+        let read = || super::digest(fs::File::open(path)?, now.length, &Checked::default());
+        let row = row.filter(|it| it.stamp.length == now.length);
+        row.is_some_and(|it| facts(it.stamp) == facts(now) || read().ok() == Some(it.digest))
     }
 
     /// Returns the cached digest, or computes it with `read` and caches it.

@@ -475,7 +475,9 @@ fn a_stored_path_follows_its_home_but_takes_no_namesake() {
     for (folder, name, content) in [(&old, "a", "1"), (&old, "b", "22"), (&usb, "b", "333")] {
         fs::create_dir_all(folder.join("models")).unwrap();
         fs::write(path(folder, name), content).unwrap();
-        super::remember_digest(Path::new(&path(folder, name)), Digest([1; 32]), &old).unwrap();
+        let length = content.len() as u64;
+        let digest = super::digest(content.as_bytes(), length, &Default::default()).unwrap();
+        super::remember_digest(Path::new(&path(folder, name)), digest, &old).unwrap();
     }
     // Stored rows may lack the change time.
     let cache = fs::read_to_string(old.join("cache/digests")).unwrap();
@@ -491,6 +493,13 @@ fn a_stored_path_follows_its_home_but_takes_no_namesake() {
     assert_eq!(moved, Some(format!("mine={}", path(&new, "a"))));
     assert_eq!(super::after_move(&path(&usb, "b"), &new), None);
     assert_eq!(super::after_move(&path(&new, "a"), &new), None);
+    // `cp -r` keeps no times.
+    for (content, is_same) in [("1", true), ("2", false)] {
+        fs::write(path(&new, "a"), content).unwrap();
+        let file = fs::File::options().write(true).open(path(&new, "a"));
+        file.unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        assert_eq!(super::after_move(&path(&old, "a"), &new).is_some(), is_same);
+    }
 }
 
 #[cfg(unix)]
