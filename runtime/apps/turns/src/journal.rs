@@ -150,6 +150,7 @@ pub enum Ending {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Journal {
     lines: String,
+    status: String,
     watchers: BTreeMap<u64, Watcher>,
 }
 
@@ -165,6 +166,14 @@ impl Journal {
     pub(crate) fn add(&mut self, change: &Change) {
         self.lines.push_str(&json!(change).to_string());
         self.lines.push('\n');
+    }
+
+    /// Adds a status, unless it is the current one.
+    pub(crate) fn report(&mut self, line: fn(String) -> Change, status: &str) {
+        if self.status != status {
+            status.clone_into(&mut self.status);
+            self.add(&line(status.to_owned()));
+        }
     }
 
     pub(crate) fn text(&self) -> &str {

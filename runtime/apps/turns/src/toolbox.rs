@@ -1,6 +1,7 @@
 //! The tools of a turn: which are on, what the model calls them, and what the permissions say.
 
-use crate::{Facts, Fault, Rule, Selection, Tool};
+use crate::{Facts, Fault, Rule, Selection, Tool, ToolServer};
+use actor::ActorRef;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -13,7 +14,10 @@ const BUILT_IN: [&str; 3] = ["read_file", "write_file", "shell"];
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Toolbox {
+    /// Whether the question came with a selection, even an empty one.
+    is_chosen: bool,
     selection: Selection,
+    servers: BTreeMap<String, ActorRef<ToolServer>>,
     /// The latest list of the node, and of each server.
     listed: BTreeMap<Option<String>, Vec<Tool>>,
     instructions: BTreeMap<String, String>,
@@ -22,11 +26,31 @@ pub(crate) struct Toolbox {
 }
 
 impl Toolbox {
-    pub(crate) fn new(selection: Selection) -> Self {
+    pub(crate) fn new(
+        selection: Option<Selection>,
+        servers: BTreeMap<String, ActorRef<ToolServer>>,
+    ) -> Self {
         Self {
-            selection,
+            is_chosen: selection.is_some(),
+            selection: selection.unwrap_or_default(),
+            servers,
             ..Self::default()
         }
+    }
+
+    pub(crate) const fn is_chosen(&self) -> bool {
+        self.is_chosen
+    }
+
+    pub(crate) fn server(&self, name: &str) -> Option<ActorRef<ToolServer>> {
+        self.servers.get(name).copied()
+    }
+
+    /// The next server that is on, by name.
+    pub(crate) fn server_after(&self, last: &str) -> Option<(String, ActorRef<ToolServer>)> {
+        let is_next = |name: &String| name.as_str() > last && self.has_server(name);
+        let (name, server) = self.servers.iter().find(|it| is_next(it.0))?;
+        Some((name.clone(), *server))
     }
 
     pub(crate) fn has_server(&self, name: &String) -> bool {
@@ -170,12 +194,15 @@ mod tests {
     }
 
     fn toolbox(only: Option<Vec<String>>) -> Toolbox {
-        let mut toolbox = Toolbox::new(Selection {
-            built_in: vec!["shell".into()],
-            servers: vec!["echo".into()],
-            only,
-            off: Vec::new(),
-        });
+        let mut toolbox = Toolbox::new(
+            Some(Selection {
+                built_in: vec!["shell".into()],
+                servers: vec!["echo".into()],
+                only,
+                off: Vec::new(),
+            }),
+            BTreeMap::new(),
+        );
         let listed = ["pid", "shell", "echo_pid"].map(|it| tool(Some("echo"), it));
         toolbox.set_list(Some("echo".into()), listed.into());
         toolbox.set_list(None, vec![tool(None, "shell")]);

@@ -22,6 +22,7 @@ pub(crate) struct Trust {
     exposed: [bool; 2],
     /// Which of the two it uses.
     is_private: bool,
+    has_stored_system: bool,
 }
 
 impl Trust {
@@ -35,7 +36,16 @@ impl Trust {
             epoch,
             exposed,
             is_private: false,
+            has_stored_system: false,
         }
+    }
+
+    pub(crate) fn open(&mut self, readers: Option<Readers>, has_stored_system: bool) {
+        (self.readers, self.has_stored_system) = (readers, has_stored_system);
+    }
+
+    pub(crate) const fn has_stored_system(&self) -> bool {
+        self.has_stored_system
     }
 
     pub(crate) fn narrow(&mut self, place: Place) {

@@ -4,7 +4,7 @@
 //! It owns the answer's text, its calls and their approvals, and decides each step: store the
 //! question, list the tools, build a prompt, ask the model (`asking.rs`), check and run each call
 //! (`calling.rs`), and store the answer (`saving.rs`). Those steps own no state: the parts
-//! `Round`, `Calls`, `Draft`, `Trust` and `Toolbox` do, and return decisions.
+//! `Round`, `Calls`, `Draft`, `Journal`, `Writers`, `Trust` and `Toolbox` do, and return decisions.
 //!
 //! # Invariants
 //! It has one step at a time, and a reply or an approval counts only for the step that it names. No
@@ -54,8 +54,6 @@ pub struct Turn {
     id: TurnId,
     chat: Option<u64>,
     conversation: u64,
-    has_tools: bool,
-    has_stored_system: bool,
     phase: Phase,
     /// The number of the current step, and the stream of its driver.
     step: u32,
@@ -63,12 +61,9 @@ pub struct Turn {
     lease: Option<StreamId>,
     journal: Journal,
     draft: Draft,
-    status: String,
-    by: String,
     writers: Writers,
     trust: Trust,
     toolbox: Toolbox,
-    servers: BTreeMap<String, ActorRef<ToolServer>>,
     round: Round,
     calls: Calls,
 }
@@ -111,28 +106,21 @@ impl Turn {
         servers: BTreeMap<String, ActorRef<ToolServer>>,
         exposure: (u64, [bool; 2]),
     ) -> Self {
-        let (mut trust, mut writers) =
-            (Trust::new(question.audience, exposure), Writers::default());
+        let mut trust = Trust::new(question.audience, exposure);
         trust.narrow(question.place);
-        writers.model = question.model;
         Self {
             id: question.id,
             chat: question.chat,
             conversation: question.conversation,
-            has_tools: question.tools.is_some(),
-            has_stored_system: false,
             phase: Phase::Opening,
             step: 0,
             stream: None,
             lease: None,
             journal: Journal::default(),
             draft: Draft::new(question.chat.is_some()),
-            status: String::new(),
-            by: String::new(),
-            writers,
+            writers: Writers::new(question.model),
             trust,
-            toolbox: Toolbox::new(question.tools.unwrap_or_default()),
-            servers,
+            toolbox: Toolbox::new(question.tools, servers),
             round: Round::default(),
             calls: Calls::default(),
         }
@@ -184,17 +172,6 @@ impl Turn {
         Ok(())
     }
 
-    fn set_status(&mut self, status: &str) {
-        self.report(Change::Status, status);
-    }
-
-    fn report(&mut self, line: fn(String) -> Change, status: &str) {
-        if self.status != status {
-            status.clone_into(&mut self.status);
-            self.journal.add(&line(status.to_owned()));
-        }
-    }
-
     fn on_step(&mut self, ctx: &mut Ctx, result: Result<Done, Fault>) -> Outcome {
         match (self.phase.clone(), result) {
             (Phase::Closing, result) => self.on_closed(ctx, result),
@@ -227,11 +204,9 @@ impl Turn {
     fn on_opened(&mut self, ctx: &mut Ctx, opened: Opened) -> Outcome {
         self.journal.add(&Change::Open);
         self.draft.note_content(opened.begun_by.is_some());
-        self.by = opened.begun_by.unwrap_or_default();
-        self.writers.begun_by.clone_from(&self.by);
+        self.writers.open(opened.begun_by.unwrap_or_default());
         self.round.open(opened.fit);
-        self.has_stored_system = opened.has_stored_system;
-        self.trust.readers = opened.readers;
+        self.trust.open(opened.readers, opened.has_stored_system);
         self.toolbox.set_list(None, opened.tools);
         self.begin_round(ctx)
     }
@@ -252,12 +227,14 @@ impl Turn {
 
     /// Names who has seen the chat so far, and tells the parent if that affects later turns.
     fn note_writers(&mut self, ctx: &mut Ctx) -> Outcome {
-        let by = self.writers.by();
-        if by != self.by {
-            self.journal.add(&Change::By(by.clone()));
-            self.by = by;
+        if let Some(by) = self.writers.changed_line() {
+            self.journal.add(&Change::By(by));
         }
-        match self.trust.expose(&self.writers).filter(|_| self.has_tools) {
+        match self
+            .trust
+            .expose(&self.writers)
+            .filter(|_| self.toolbox.is_chosen())
+        {
             Some(is_private) => tell_parent(ctx, &Message::Exposed(self.conversation, is_private)),
             None => Ok(()),
         }

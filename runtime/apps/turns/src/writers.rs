@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Writers {
     pub(crate) model: String,
     /// Who wrote the part that this turn continues.
-    pub(crate) begun_by: String,
+    begun_by: String,
+    /// The line below the answer, as last reported.
+    line: String,
     /// In the order in which they have answered.
     providers: Vec<NodeId>,
     /// In the order of their layers, and then their replacements.
@@ -21,6 +23,23 @@ pub(crate) struct Writers {
 }
 
 impl Writers {
+    pub(crate) fn new(model: String) -> Self {
+        Self {
+            model,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn open(&mut self, begun_by: String) {
+        (self.line, self.begun_by) = (begun_by.clone(), begun_by);
+    }
+
+    /// The line below the answer, if it is new.
+    pub(crate) fn changed_line(&mut self) -> Option<String> {
+        let line = self.by();
+        (std::mem::replace(&mut self.line, line.clone()) != line).then_some(line)
+    }
+
     /// Takes an event that may be about a computer. One that only searches writes nothing.
     pub(crate) fn note(&mut self, event: &ChatEvent, is_search: bool) {
         if let ChatEvent::Named(node, name) = event {

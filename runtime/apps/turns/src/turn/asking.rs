@@ -21,13 +21,11 @@ impl Turn {
     }
 
     fn list_after(&mut self, ctx: &mut Ctx, last: &str) -> Outcome {
-        let is_next = |name: &String| name.as_str() > last && self.toolbox.has_server(name);
-        let Some((name, server)) = self.servers.iter().find(|it| is_next(it.0)) else {
+        let Some((name, server)) = self.toolbox.server_after(last) else {
             return self.order(ctx, Phase::Reviewing, Step::Review, STEP_WAIT);
         };
-        let (name, server) = (name.clone(), *server);
         if !self.toolbox.has_list(&name) {
-            self.set_status("Starting the tools…");
+            self.journal.report(Change::Status, "Starting the tools…");
         }
         let tag = self.enter(ctx, Phase::Listing(name));
         Ok(ctx.ask(server, &Message::List, SERVER_WAIT, tag)?)
@@ -66,7 +64,7 @@ impl Turn {
             is_first: self.round.prepare(audience.clone()),
             is_private: self.trust.are_own(&audience),
             audience,
-            salt: self.has_tools.then(|| self.trust.salt()),
+            salt: self.toolbox.is_chosen().then(|| self.trust.salt()),
             tools,
             instructions: self.toolbox.instructions(),
         };
@@ -89,7 +87,9 @@ impl Turn {
 
     pub(super) fn on_progress(&mut self, ctx: &mut Ctx, progress: Progress) -> Outcome {
         match progress {
-            Progress::Search(ChatEvent::Status(status)) => self.set_status(&status),
+            Progress::Search(ChatEvent::Status(status)) => {
+                self.journal.report(Change::Status, &status)
+            }
             Progress::Search(event) => {
                 self.writers.note(&event, true);
                 self.note_writers(ctx)?;
@@ -107,7 +107,7 @@ impl Turn {
         let audience = self.trust.audience();
         self.round.ask(&prepared, audience.clone());
         self.note_fit();
-        self.report(Change::Routine, "Finding a computer…");
+        self.journal.report(Change::Routine, "Finding a computer…");
         let request = prepared.request.within(&audience);
         self.phase = Phase::Asking(ctx.stream_chat(request, MODEL_WAIT, Tag::Step(self.step))?);
         Ok(())
@@ -121,7 +121,7 @@ impl Turn {
         match event {
             ChatEvent::Status(status) => {
                 self.round.set_waiting(true);
-                self.set_status(&status);
+                self.journal.report(Change::Status, &status);
             }
             ChatEvent::Reasoning(more) => {
                 self.on_output(more.len());
@@ -164,8 +164,12 @@ impl Turn {
                 .filter(|it| *it != node)
                 .map(|it| self.writers.name_of(it))
             {
-                Some(before) => self.set_status(&format!("{name} took over from {before}.")),
-                None => self.report(Change::Routine, &format!("{name} is answering…")),
+                Some(before) => self
+                    .journal
+                    .report(Change::Status, &format!("{name} took over from {before}.")),
+                None => self
+                    .journal
+                    .report(Change::Routine, &format!("{name} is answering…")),
             }
             self.round.set_waiting(false);
         }
@@ -179,7 +183,7 @@ impl Turn {
             && self.round.set_waiting(false)
         {
             let status = format!("{} is answering…", self.writers.name_of(node));
-            self.report(Change::Routine, &status);
+            self.journal.report(Change::Routine, &status);
         }
     }
 

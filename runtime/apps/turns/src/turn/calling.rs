@@ -65,7 +65,7 @@ impl Turn {
                 );
                 return self.settle(ctx, CallState::Refused, why);
             }
-            Rule::Run if is_own && !self.has_stored_system => true,
+            Rule::Run if is_own && !self.trust.has_stored_system() => true,
             Rule::Run | Rule::Ask => self.calls.named().is_some(),
         };
         match (is_permitted, self.phase == Phase::Rechecking) {
@@ -89,7 +89,7 @@ impl Turn {
             by: self.writers.by_name(),
             is_own,
         })));
-        self.set_status("Waiting for approval…");
+        self.journal.report(Change::Status, "Waiting for approval…");
         Ok(ctx.after(APPROVAL_WAIT, tag)?)
     }
 
@@ -114,7 +114,8 @@ impl Turn {
 
     fn run(&mut self, ctx: &mut Ctx, call: CallRef, tool: Tool) -> Outcome {
         self.trust.readers = Some(self.trust.readers_with(self.calls.named()));
-        self.set_status(&format!("Running {}…", self.alias()));
+        self.journal
+            .report(Change::Status, &format!("Running {}…", self.alias()));
         let run = Run {
             call,
             tool: tool.name,
@@ -122,7 +123,7 @@ impl Turn {
             within: RUN_WAIT,
         };
         let wait = RUN_WAIT + REPORT_WAIT;
-        let Some(server) = tool.server.and_then(|it| self.servers.get(&it).copied()) else {
+        let Some(server) = tool.server.and_then(|it| self.toolbox.server(&it)) else {
             return self.order(ctx, Phase::Running(None), Step::Run(run), wait);
         };
         let tag = self.enter(ctx, Phase::Running(Some(server)));
