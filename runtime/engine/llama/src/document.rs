@@ -10,16 +10,20 @@ use models::ipc::protocol::{FromChild, Setup};
 pub(super) fn read(pipes: &Pipes, length: usize, most: usize) -> Result<FromChild, String> {
     sandbox::enter(&Setup::default());
     sandbox::limit_memory(MEMORY_MAX)?;
-    let read = media::read_document(&read_pieces(pipes, length)?, most).map_err(String::from);
-    Ok(FromChild::Document(read.map(|it| (it.text, it.left_out))))
+    let read = media::read_document(&read_pieces(pipes, length)?, most);
+    Ok(read.map_or_else(undecodable, |it| FromChild::Document(it.text, it.left_out)))
 }
 
 /// Reads an image of `length` bytes from the parent and converts it to JPEG.
 pub(super) fn convert_picture(pipes: &Pipes, length: usize) -> Result<FromChild, String> {
     sandbox::enter(&Setup::default());
     sandbox::limit_memory(MEMORY_MAX)?;
-    let jpeg = media::to_jpeg(&read_pieces(pipes, length)?, SIDE_MAX).map_err(String::from);
-    Ok(FromChild::Picture(jpeg.map(Into::into)))
+    let jpeg = media::to_jpeg(&read_pieces(pipes, length)?, SIDE_MAX);
+    Ok(jpeg.map_or_else(undecodable, |it| FromChild::Picture(it.into())))
+}
+
+fn undecodable(why: media::Error) -> FromChild {
+    FromChild::Undecodable(why.into())
 }
 
 /// The web UI scales other photos to this size too. The JPEG then fits in one frame.

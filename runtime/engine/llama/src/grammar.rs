@@ -179,11 +179,10 @@ impl GrammarMatcher {
 
     /// Masks the logits of all tokens that may not come next.
     pub(super) fn limit(&mut self, logits: &mut [f32]) -> Result<(), Refusal> {
-        let allowed = self.matcher.compute_mask_or_eos();
-        let allowed = self.checked(allowed)?;
-        if allowed.is_zero() {
-            return Err(refused(NO_TEXT));
-        }
+        // The matcher reports both causes as text only.
+        let allowed = self.matcher.compute_mask_or_eos().ok();
+        let allowed = allowed.filter(|it| !it.is_zero() && !self.matcher.is_error());
+        let allowed = allowed.ok_or_else(|| refused(NO_TEXT))?;
         for (token, logit) in (0..).zip(logits) {
             if !allowed.is_allowed(token) {
                 *logit = f32::NEG_INFINITY;
@@ -238,12 +237,6 @@ fn word(tokenizer: &Tokenizer, token: i32) -> Vec<u8> {
 }
 
 fn refused(why: &str) -> Refusal {
-    let why = match why {
-        why if why.contains("NoExtension") => NO_TEXT,
-        // Tool schemas are checked only here, since a prompt can include unenforceable ones.
-        why if why.contains("recursion limit") => TOO_DEEP,
-        why => why,
-    };
     let mut lines = why.lines();
     let first = lines.next().unwrap_or_default();
     // The cause of a regex error is printed after the pattern.
@@ -274,8 +267,13 @@ fn of_calls(tools: &[Tool], open: &str, several: bool, mut rules: Rules<'_>) -> 
     ))
 }
 
+/// The entry has written this JSON, so only its depth can break its syntax. That of tools is
+/// checked only here, since a prompt can include unenforceable ones.
 fn parse<T: DeserializeOwned>(json: &Text) -> Result<T, String> {
-    serde_json::from_slice(&json.0).map_err(|error| error.to_string())
+    serde_json::from_slice(&json.0).map_err(|error| match error.is_syntax() {
+        true => TOO_DEEP.to_owned(),
+        false => error.to_string(),
+    })
 }
 
 /// Prefix that marks a token as special rather than text.
@@ -285,7 +283,8 @@ const LEXER_STATES_MAX: usize = 50_000;
 /// Four items per possible next property. A 128 KiB schema has a few thousand properties.
 const ROW_ITEMS_MAX: usize = 32_000;
 const TOO_DEEP: &str = "a schema can be nested at most 60 objects deep";
-const NO_TEXT: &str = "no text can match it. A rule may refer only to itself";
+const NO_TEXT: &str =
+    "it is too complex, or no text can match it, as when a rule refers only to itself";
 
 #[cfg(test)]
 mod tests {
@@ -294,7 +293,6 @@ mod tests {
     #[test]
     fn refusal_includes_cause() {
         for (why, cause) in [
-            ("stop reason NoExtensionBias", NO_TEXT),
             (
                 "invalid pattern:\n  (\nerror: unclosed group",
                 "invalid pattern: unclosed group",

@@ -296,7 +296,8 @@ impl Session {
                 | FromChild::Saved(_)
                 | FromChild::Exported
                 | FromChild::Picture(_)
-                | FromChild::Document(_) => return Err(UNASKED.into()),
+                | FromChild::Undecodable(_)
+                | FromChild::Document(..) => return Err(UNASKED.into()),
             }
         }
         Ok(())

@@ -265,12 +265,13 @@ pub fn read_document(
     let frames = std::iter::once(ToChild::Document { length, most }).chain(pieces(file));
     let answer = ask(command, &[], &frames.collect::<Vec<_>>());
     let answer = answer.inspect_err(|why| tracing::warn!("a document could not be read: {why}"));
-    let Ok(FromChild::Document(read)) = answer else {
-        return Err(ProcessError::TooCostly(
+    match answer {
+        Ok(FromChild::Document(text, left_out)) => Ok((text, left_out)),
+        Ok(FromChild::Undecodable(why)) => Err(ProcessError::Rejected(why)),
+        Ok(_) | Err(_) => Err(ProcessError::TooCostly(
             "reading the document takes too much time or memory. Send only part of it",
-        ));
-    };
-    read.map_err(ProcessError::Rejected)
+        )),
+    }
 }
 
 /// Converts an image to JPEG in a sandboxed child process.
@@ -283,12 +284,13 @@ pub fn convert_picture(command: &[String], file: &[u8]) -> Result<Vec<u8>, Proce
     let frames = std::iter::once(ToChild::Picture(file.len())).chain(pieces(file));
     let answer = ask(command, &[], &frames.collect::<Vec<_>>());
     let answer = answer.inspect_err(|why| tracing::warn!("a picture was not converted: {why}"));
-    let Ok(FromChild::Picture(jpeg)) = answer else {
-        return Err(ProcessError::TooCostly(
+    match answer {
+        Ok(FromChild::Picture(jpeg)) => Ok(jpeg.into()),
+        Ok(FromChild::Undecodable(why)) => Err(ProcessError::Rejected(why)),
+        Ok(_) | Err(_) => Err(ProcessError::TooCostly(
             "The picture takes too much time or memory. Send a smaller one.",
-        ));
-    };
-    jpeg.map(Into::into).map_err(ProcessError::Rejected)
+        )),
+    }
 }
 
 /// Spawns an engine process for a single query.

@@ -289,10 +289,12 @@ pub enum FromChild {
     Rows(Bytes),
     /// A chunk of a helper process's reply.
     Reply(Reply),
-    /// A document's text and its omissions, or an error.
-    Document(Result<(String, Vec<String>), String>),
-    /// The converted JPEG, or an error.
-    Picture(Result<Bytes, String>),
+    /// A document's text and its omissions.
+    Document(String, Vec<String>),
+    /// The converted JPEG.
+    Picture(Bytes),
+    /// The file cannot be decoded, for this reason.
+    Undecodable(String),
     /// The child has work and is waiting for its turn.
     WantsTurn,
     /// The child has finished its turn.
