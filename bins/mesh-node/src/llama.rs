@@ -1,138 +1,19 @@
-//! The model settings. Each entry is both a flag and a key in the table `llama` of config.toml.
+//! What the model settings mean for the engine, and how they are shown.
 
-use crate::file::values::Kind::{
-    Batch, Context, Flag, Limit, Models, Size, Text, Texts, Time, Word,
-};
-use crate::file::values::{Key, U32, find, flag_help};
-use crate::units;
-use clap::Args;
-use clap::builder::PossibleValuesParser as Words;
+use crate::file::values::find;
+use crate::file::{Llama, MODEL_KEYS, OfModel, PER_MODEL};
 use node::operations::{bytes_of, composed};
 use node::{
     CacheChoice, Helpers, InUse, Kernels, LlamaSettings, ModelSettings, Speculation, Tuning,
 };
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 #[cfg(test)]
 mod tests;
 
-macro_rules! keys {
-    ($($name:ident: $type:ty = $kind:expr, $example:literal, $help:literal, flag($($flag:tt)*)
-        $(, per_model($own:ty))?;)*) => {
-        pub(crate) const KEYS: &[Key] = &[
-            $(Key { name: stringify!($name), kind: $kind, example: $example, help: $help },)*
-            Key {
-                name: "models",
-                kind: Models,
-                example: "{ NAME = { context = 8192 } }",
-                help: "Settings for single models, by their names.",
-            },
-        ];
-
-        /// The keys that the table of a single model can have too.
-        pub(crate) const PER_MODEL: &[&str] =
-            &[$($({ let _: Option<$own>; stringify!($name) },)?)*];
-
-        // What is not set follows the machine.
-        #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Deserialize, Serialize)]
-        #[command(next_help_heading = "Models and hardware")]
-        #[serde(default)]
-        pub(crate) struct Llama {
-            $(#[arg($($flag)*, help = flag_help($help, $kind))] pub(crate) $name: $type,)*
-            #[arg(skip)]
-            pub(crate) models: BTreeMap<String, OfModel>,
-        }
-
-        #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-        #[serde(default)]
-        pub(crate) struct OfModel {
-            $($(#[serde(skip_serializing_if = "is_unset")] pub(crate) $name: $own,)?)*
-        }
-    };
-}
-
-keys! {
-    threads: Option<u32> = U32, "6",
-        "The number of threads to use [default: this computer's number of performance cores, \
-         within any CPU quota].", flag(long, value_name = "N", value_parser = units::count::<u32>),
-        per_model(Option<u32>);
-    context: Option<u32> = Context, "32768",
-        "The maximum number of tokens in a request and its answer combined [default: as many as \
-         the model and the memory allow, up to 131072].",
-        flag(long, value_name = "TOKENS", value_parser = units::context), per_model(Option<u32>);
-    parallel: Option<u32> = U32, "4",
-        "How many requests each model answers at once. Further requests wait [default: 32; 4 with \
-         --exact, and for models with recurrent layers or a sliding window].",
-        flag(long, value_name = "N", value_parser = units::count::<u32>), per_model(Option<u32>);
-    gpu_layers: Option<u32> = U32, "20",
-        "How many layers of each model to put on the GPU, if this build supports GPUs. 0 uses \
-         only the processor [default: as many as fit].",
-        flag(long, value_name = "N", value_parser = units::count::<u32>), per_model(Option<u32>);
-    devices: Vec<String> = Texts, r#"["CUDA0"]"#,
-        "A GPU to use, as named by `mesh-node devices` [default: all].",
-        flag(long = "device", value_name = "NAME"), per_model(Vec<String>);
-    memory: Option<u64> = Size, r#""6GiB""#,
-        "The memory limit on each device for models and running requests combined, such as 6GiB \
-         [default: all free memory on a graphics card; in main memory, requests get half of what \
-         the models leave free].", flag(long, value_name = "SIZE", value_parser = bytes),
-        per_model(Option<u64>);
-    exact: bool = Flag, "true",
-        "Keep an answer byte-identical when another computer takes it over. Both computers need \
-         the same build, processor and settings. This is much slower when several requests run at \
-         once.", flag(long), per_model(Option<bool>);
-    batch: Option<u32> = Batch, "2048",
-        "How many tokens of a prompt are computed at once, from 32 to 8192. More can be faster, \
-         and take more memory [default: 512; 2048 for a mixture of experts that is larger than \
-         the graphics card].", flag(long, value_name = "TOKENS", value_parser = units::batch),
-        per_model(Option<u32>);
-    cache_type: Option<String> = Word(&CacheChoice::WORDS), r#""q8_0""#,
-        "How a model stores its context. q8_0 needs about half the memory of f16, and q4_0 a \
-         quarter [default: auto, which uses q8_0 if there is too little memory for a long \
-         context].",
-        flag(long, value_name = "TYPE", ignore_case = true,
-            value_parser = Words::new(CacheChoice::WORDS)), per_model(Option<String>);
-    speculation: Option<String> = Word(&Speculation::WORDS), r#""off""#,
-        "When to draft tokens ahead (speculative decoding), which can speed up answers [default: \
-         auto, which drafts as long as that is measurably faster].",
-        flag(long, value_name = "WHEN", ignore_case = true,
-            value_parser = Words::new(Speculation::WORDS)), per_model(Option<String>);
-    draft: Option<String> = Text, r#""smollm2-135m""#,
-        "The path or name of a small model that drafts tokens for the largest one. Both must be \
-         of the same family [default: the model's own MTP head, if any].",
-        flag(long, value_name = "MODEL"), per_model(Option<String>);
-    with: Vec<String> = Texts, r#"["anna"]"#,
-        "Split the largest model between this computer and these members, and no others. Name \
-         people or computers, as shown by `members`. They must allow it with `lend-memory`.",
-        flag(long, value_name = "NAME", value_delimiter = ','), per_model(Vec<String>);
-    idle_unload: Option<u64> = Time, r#""10min""#,
-        "Unload a model after this long without a request, such as 10min. The next request loads \
-         it again [default: models stay in memory].",
-        flag(long, value_name = "TIME", value_parser = units::seconds);
-    disk_cache: Option<u64> = Size, r#""4GiB""#,
-        "Disk space for caching conversations while their model is unloaded. 0 turns the cache \
-         off [default: 4GiB].", flag(long, value_name = "SIZE", value_parser = bytes);
-    kernels: Option<String> = Word(&Kernels::WORDS), r#""llama.cpp""#,
-        "Whose code computes on the processor [default: auto, which times both and takes the \
-         faster].",
-        flag(long, value_name = "WHOSE", ignore_case = true,
-            value_parser = Words::new(Kernels::WORDS));
-    gpu_memory: Option<u64> = Limit, r#""6GiB""#,
-        "The memory limit on each GPU, such as 6GiB. --memory applies as well.",
-        flag(long, value_name = "SIZE", value_parser = limit);
-    main_memory: Option<u64> = Limit, r#""8GiB""#,
-        "The limit for main memory, including an integrated GPU's, such as 8GiB. --memory applies \
-         as well.", flag(long, value_name = "SIZE", value_parser = limit);
-}
-
-fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
-
 /// Whether this way through the table leads to a key of it.
 pub(crate) fn is_key(way: &[&str]) -> bool {
     match way {
-        [key] => find(KEYS, key).is_some(),
+        [key] => find(MODEL_KEYS, key).is_some(),
         ["models", _, key] => PER_MODEL.contains(key),
         _ => false,
     }
@@ -147,7 +28,7 @@ pub(crate) fn unknown_keys(table: &toml::Table) -> Vec<String> {
         let unknown = keys.filter(|key| !PER_MODEL.contains(&key.as_str()));
         unknown.map(move |key| format!("llama.models.{name}.{key}"))
     });
-    let unknown = table.keys().filter(|key| find(KEYS, key).is_none());
+    let unknown = table.keys().filter(|key| find(MODEL_KEYS, key).is_none());
     let unknown = unknown.map(|key| format!("llama.{key}"));
     unknown.chain(of_models).collect()
 }
@@ -241,7 +122,7 @@ impl Llama {
 }
 
 /// What holds where nobody sets a value, by keys.
-fn defaults(used: &InUse) -> [(&'static str, String); KEYS.len() - 1] {
+fn defaults(used: &InUse) -> [(&'static str, String); MODEL_KEYS.len() - 1] {
     let InUse {
         threads,
         context,

@@ -1,9 +1,9 @@
 //! Generates the manual's reference of commands, settings and routes.
 
 use crate::cli::Cli;
+use crate::file;
 use crate::file::values::Key;
 use crate::print::Output;
-use crate::{file, llama};
 use anyhow::{Context, Result};
 use clap::{Arg, Command, CommandFactory};
 use serde_json::Value;
@@ -95,13 +95,13 @@ fn settings(page: &mut String) -> std::fmt::Result {
          node's folder. [Environment and files](environment.md) explains how to write values.\n",
     );
     table(file::KEYS, page)?;
-    let per_model = llama::PER_MODEL.join("`, `");
+    let per_model = file::PER_MODEL.join("`, `");
     writeln!(
         page,
         "\n## Model settings\n\nThese are keys of the table `llama`. `{per_model}` can also \
          be set for one model, in `[llama.models.\"NAME\"]`."
     )?;
-    table(llama::KEYS, page)?;
+    table(file::MODEL_KEYS, page)?;
     page.push_str(
         "\n## Network settings\n\nThe command `network set` changes these at once, and \
          `network show` prints them.\n\n| setting | values | meaning |\n|---|---|---|\n",

@@ -1,16 +1,18 @@
-//! The top-level keys of `config.toml`. One entry gives a key's type, its check, its flag, its
-//! help, its line in the template and its row in the manual.
+//! The settings of `config.toml`. One entry gives a key's type, its check, its flag, its help, its
+//! line in the template and its row in the manual.
 
 use super::read_collector;
 use super::values::Kind::{
-    self, Addresses, Collector, Flag, HttpAddress, Servers, Text, Texts, Word,
+    self, Addresses, Batch, Collector, Context, Flag, HttpAddress, Limit, Models, Servers, Size,
+    Text, Texts, Time, Word,
 };
 use super::values::{Key, U16, U32, flag_help};
 use crate::cli::path;
-use crate::llama::Llama;
+use crate::llama::{bytes, limit};
 use crate::units;
+use clap::builder::PossibleValuesParser as Words;
 use clap::{Args, ValueEnum};
-use node::McpServer;
+use node::{CacheChoice, Kernels, McpServer, Speculation};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -18,10 +20,49 @@ use std::path::PathBuf;
 
 macro_rules! keys {
     ($($name:ident: $type:ty = $kind:expr, $example:literal, $help:literal
-        $(, flag($($flag:tt)*))?;)*) => {
+        $(, flag($($flag:tt)*))?;)*
+    [llama] $($model_name:ident: $model_type:ty = $model_kind:expr, $model_example:literal,
+        $model_help:literal, flag($($model_flag:tt)*) $(, per_model($own:ty))?;)*) => {
         pub(crate) const KEYS: &[Key] = &[
             $(Key { name: stringify!($name), kind: $kind, example: $example, help: $help },)*
         ];
+
+        /// Those of the table `llama`.
+        pub(crate) const MODEL_KEYS: &[Key] = &[
+            $(Key {
+                name: stringify!($model_name),
+                kind: $model_kind,
+                example: $model_example,
+                help: $model_help,
+            },)*
+            Key {
+                name: "models",
+                kind: Models,
+                example: "{ NAME = { context = 8192 } }",
+                help: "Settings for single models, by their names.",
+            },
+        ];
+
+        /// Those that the table of a single model can have too.
+        pub(crate) const PER_MODEL: &[&str] =
+            &[$($({ let _: Option<$own>; stringify!($model_name) },)?)*];
+
+        // What is not set follows the machine.
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Deserialize, Serialize)]
+        #[command(next_help_heading = "Models and hardware")]
+        #[serde(default)]
+        pub(crate) struct Llama {
+            $(#[arg($($model_flag)*, help = flag_help($model_help, $model_kind))]
+            pub(crate) $model_name: $model_type,)*
+            #[arg(skip)]
+            pub(crate) models: BTreeMap<String, OfModel>,
+        }
+
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+        #[serde(default)]
+        pub(crate) struct OfModel {
+            $($(#[serde(skip_serializing_if = "is_unset")] pub(crate) $model_name: $own,)?)*
+        }
 
         #[derive(Debug, Default, Serialize, Deserialize)]
         #[serde(default)]
@@ -121,7 +162,7 @@ keys! {
         "Host names that clients may use, besides localhost.";
     origins: Vec<String> = Texts, r#"["http://localhost:3000"]"#,
         "Sites whose pages may call the API; `*` for all.";
-    drain: Option<u64> = Kind::Time, r#""2min""#,
+    drain: Option<u64> = Time, r#""2min""#,
         "On a stop, fail /readyz, refuse new requests after three seconds, and wait up to this \
          long for running ones. After a change, run `service install` again [default: wait ten \
          seconds, and refuse nothing].",
@@ -143,6 +184,82 @@ keys! {
         "MCP servers, whose tools a chat can use. `config import-mcp` adds them from JSON.";
     llama: Llama = Kind::Llama, "{ threads = 6 }",
         "The model settings: threads, context, devices, memory and others.";
+
+    [llama]
+    threads: Option<u32> = U32, "6",
+        "The number of threads to use [default: this computer's number of performance cores, \
+         within any CPU quota].", flag(long, value_name = "N", value_parser = units::count::<u32>),
+        per_model(Option<u32>);
+    context: Option<u32> = Context, "32768",
+        "The maximum number of tokens in a request and its answer combined [default: as many as \
+         the model and the memory allow, up to 131072].",
+        flag(long, value_name = "TOKENS", value_parser = units::context), per_model(Option<u32>);
+    parallel: Option<u32> = U32, "4",
+        "How many requests each model answers at once. Further requests wait [default: 32; 4 with \
+         --exact, and for models with recurrent layers or a sliding window].",
+        flag(long, value_name = "N", value_parser = units::count::<u32>), per_model(Option<u32>);
+    gpu_layers: Option<u32> = U32, "20",
+        "How many layers of each model to put on the GPU, if this build supports GPUs. 0 uses \
+         only the processor [default: as many as fit].",
+        flag(long, value_name = "N", value_parser = units::count::<u32>), per_model(Option<u32>);
+    devices: Vec<String> = Texts, r#"["CUDA0"]"#,
+        "A GPU to use, as named by `mesh-node devices` [default: all].",
+        flag(long = "device", value_name = "NAME"), per_model(Vec<String>);
+    memory: Option<u64> = Size, r#""6GiB""#,
+        "The memory limit on each device for models and running requests combined, such as 6GiB \
+         [default: all free memory on a graphics card; in main memory, requests get half of what \
+         the models leave free].", flag(long, value_name = "SIZE", value_parser = bytes),
+        per_model(Option<u64>);
+    exact: bool = Flag, "true",
+        "Keep an answer byte-identical when another computer takes it over. Both computers need \
+         the same build, processor and settings. This is much slower when several requests run at \
+         once.", flag(long), per_model(Option<bool>);
+    batch: Option<u32> = Batch, "2048",
+        "How many tokens of a prompt are computed at once, from 32 to 8192. More can be faster, \
+         and take more memory [default: 512; 2048 for a mixture of experts that is larger than \
+         the graphics card].", flag(long, value_name = "TOKENS", value_parser = units::batch),
+        per_model(Option<u32>);
+    cache_type: Option<String> = Word(&CacheChoice::WORDS), r#""q8_0""#,
+        "How a model stores its context. q8_0 needs about half the memory of f16, and q4_0 a \
+         quarter [default: auto, which uses q8_0 if there is too little memory for a long \
+         context].",
+        flag(long, value_name = "TYPE", ignore_case = true,
+            value_parser = Words::new(CacheChoice::WORDS)), per_model(Option<String>);
+    speculation: Option<String> = Word(&Speculation::WORDS), r#""off""#,
+        "When to draft tokens ahead (speculative decoding), which can speed up answers [default: \
+         auto, which drafts as long as that is measurably faster].",
+        flag(long, value_name = "WHEN", ignore_case = true,
+            value_parser = Words::new(Speculation::WORDS)), per_model(Option<String>);
+    draft: Option<String> = Text, r#""smollm2-135m""#,
+        "The path or name of a small model that drafts tokens for the largest one. Both must be \
+         of the same family [default: the model's own MTP head, if any].",
+        flag(long, value_name = "MODEL"), per_model(Option<String>);
+    with: Vec<String> = Texts, r#"["anna"]"#,
+        "Split the largest model between this computer and these members, and no others. Name \
+         people or computers, as shown by `members`. They must allow it with `lend-memory`.",
+        flag(long, value_name = "NAME", value_delimiter = ','), per_model(Vec<String>);
+    idle_unload: Option<u64> = Time, r#""10min""#,
+        "Unload a model after this long without a request, such as 10min. The next request loads \
+         it again [default: models stay in memory].",
+        flag(long, value_name = "TIME", value_parser = units::seconds);
+    disk_cache: Option<u64> = Size, r#""4GiB""#,
+        "Disk space for caching conversations while their model is unloaded. 0 turns the cache \
+         off [default: 4GiB].", flag(long, value_name = "SIZE", value_parser = bytes);
+    kernels: Option<String> = Word(&Kernels::WORDS), r#""llama.cpp""#,
+        "Whose code computes on the processor [default: auto, which times both and takes the \
+         faster].",
+        flag(long, value_name = "WHOSE", ignore_case = true,
+            value_parser = Words::new(Kernels::WORDS));
+    gpu_memory: Option<u64> = Limit, r#""6GiB""#,
+        "The memory limit on each GPU, such as 6GiB. --memory applies as well.",
+        flag(long, value_name = "SIZE", value_parser = limit);
+    main_memory: Option<u64> = Limit, r#""8GiB""#,
+        "The limit for main memory, including an integrated GPU's, such as 8GiB. --memory applies \
+         as well.", flag(long, value_name = "SIZE", value_parser = limit);
+}
+
+fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Gives each value of `config.toml` the type of its key, or says what to write instead.
 
-use super::{KEYS, read_collector};
+use super::{KEYS, MODEL_KEYS, read_collector};
 use crate::{llama, units};
 use node::{BATCH_MAX, BATCH_MIN};
 use std::ops::Range;
@@ -61,7 +61,7 @@ pub(crate) fn find(keys: &'static [Key], name: &str) -> Option<&'static Key> {
 
 /// A key at the top level or in the table `llama`.
 pub(crate) fn find_any(name: &str) -> Option<&'static Key> {
-    find(KEYS, name).or_else(|| find(llama::KEYS, name))
+    find(KEYS, name).or_else(|| find(MODEL_KEYS, name))
 }
 
 pub(crate) fn flag_help(help: &str, kind: Kind) -> String {
@@ -151,7 +151,7 @@ impl Kind {
         let address =
             |read: Result<std::net::SocketAddr, String>| Some(read.ok()?.to_string().into());
         Ok(match (self, scalar.as_deref(), item.as_table_like()) {
-            (Self::Llama, _, Some(given)) => Some(table(given, llama::KEYS)?.into()),
+            (Self::Llama, _, Some(given)) => Some(table(given, MODEL_KEYS)?.into()),
             (Self::Models, _, Some(all)) => each(all, |it| Self::Llama.read(it))?,
             (Self::Pairs, _, Some(all)) => each(all, |it| Self::Text.read(it))?,
             (Self::Servers, _, Some(all)) => each(all, |it| {
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn every_example_parses() {
-        for (prefix, keys) in [("", KEYS), ("llama.", llama::KEYS)] {
+        for (prefix, keys) in [("", KEYS), ("llama.", MODEL_KEYS)] {
             for Key {
                 name: key, example, ..
             } in keys
