@@ -13,6 +13,11 @@ pub(crate) const FAILED: &str = "failed";
 #[error("{0}")]
 pub(crate) struct Usage(pub(crate) &'static str);
 
+/// An error of the program's own, with its code.
+#[derive(Debug, thiserror::Error)]
+#[error("{1}")]
+pub(crate) struct Coded(pub(crate) &'static str, pub(crate) String);
+
 /// The code of the outermost cause that has one.
 pub(crate) fn of(error: &anyhow::Error) -> &str {
     fn code<'a>(cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a str> {
@@ -24,6 +29,7 @@ pub(crate) fn of(error: &anyhow::Error) -> &str {
         (cause.downcast_ref().map(Error::code))
             .or_else(|| cause.downcast_ref().map(HomeError::code))
             .or(of_console)
+            .or_else(|| cause.downcast_ref().map(|it: &Coded| it.0))
             .or_else(|| cause.is::<hub::HubError>().then_some("hub_error"))
             .or_else(|| cause.is::<Usage>().then_some(USAGE))
     }

@@ -5,10 +5,11 @@ mod progress;
 
 use super::client;
 use super::session::Session;
+use crate::error_code::Coded;
 use crate::file::{self, File};
 use crate::library::{endpoint, hub_settings, places};
 use crate::print::{self, Output};
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use hub::{FetcherConfig, Hub, HubName};
 use members::ThroughNode;
 use messages::downloader::{Downloaded, Failure};
@@ -106,5 +107,6 @@ pub(super) fn unknown(named: &str, form: Form) -> anyhow::Error {
         true => hub.near(named),
         false => format!(". You can browse models at {endpoint}/models?library=gguf"),
     };
-    anyhow!("{why}. To download a model, give its name as ORG/NAME{next}")
+    let why = format!("{why}. To download a model, give its name as ORG/NAME{next}");
+    Coded("model_not_found", why).into()
 }
