@@ -476,7 +476,8 @@ fn a_stored_path_follows_its_home_but_takes_no_namesake() {
         fs::create_dir_all(folder.join("models")).unwrap();
         fs::write(path(folder, name), content).unwrap();
         let length = content.len() as u64;
-        let digest = super::digest(content.as_bytes(), length, &Default::default()).unwrap();
+        let file = fs::File::open(path(folder, name)).unwrap();
+        let digest = super::digest(file, length, &super::Checked::default()).unwrap();
         super::remember_digest(Path::new(&path(folder, name)), digest, &old).unwrap();
     }
     // Stored rows may lack the change time.
