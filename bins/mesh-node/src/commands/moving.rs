@@ -43,7 +43,7 @@ pub(super) fn leave(home: &Path, network: NetworkId) -> Result<Output> {
         )
     })?;
     delete_copies(home.path(), network)?;
-    database.leave(network)?;
+    database.leave(network, id_of(&identity_of(home.path())?))?;
     // Parts of models are fetched again from the networks that remain.
     node::remove_stages(home.path());
     // Only a co-owner has it.

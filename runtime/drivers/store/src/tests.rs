@@ -399,8 +399,10 @@ fn a_network_that_was_left_leaves_no_row_of_anybody() {
     let others = [0, 0xff].map(|n| NetworkId([n; 32]));
     let database = database("left-whole", &[others[0], left, others[1]]);
     database.join(&membership).unwrap();
-    assert!(database.leave(left).unwrap());
-    assert!(!database.leave(left).unwrap(), "it is left already");
+    assert!(database.leave(left, me).unwrap());
+    assert!(!database.leave(left, me).unwrap(), "it is left already");
+    let has_left = |node| database.has_left(left, node).unwrap();
+    assert!(has_left(me) && !has_left(NodeId([77; 32])));
     assert_eq!(database.memberships().unwrap(), []);
     for asker in Asker::all(left) {
         assert_eq!(tables(&database, asker), [], "{asker:?}");

@@ -156,8 +156,8 @@ fn merge_unless_left(
     let (here, mut left) = (database.state()?, Vec::new());
     for (network, contents) in state.contents() {
         let is_inferred = infers && contents.joined && here.boot() > 0;
-        let was_left =
-            (is_inferred || database.has_left(network)?) && here.joined().all(|it| it != network);
+        let was_left = (is_inferred || database.has_left(network, node)?)
+            && here.joined().all(|it| it != network);
         let was_given_up = database.row(&left_row(network))?.is_some();
         if was_left || was_given_up {
             state.forget(network);

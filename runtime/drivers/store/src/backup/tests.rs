@@ -200,10 +200,11 @@ fn a_network_that_its_owner_has_left_stays_deleted() {
         .commit(&[(earlier.clone(), Some(value.clone()))])
         .unwrap();
     let backup = home.backup();
-    open().leave(network).unwrap();
+    let me = crate::read_key(&home.0).unwrap().unwrap().node();
+    open().leave(network, me).unwrap();
     home.restore(&backup).unwrap();
     assert!(open().row(&earlier).unwrap().is_some(), "it was only lost");
-    open().leave_with(network, &[(left, value)]).unwrap();
+    open().leave_with(network, me, &[(left, value)]).unwrap();
     home.restore(&backup).unwrap();
     assert_eq!(open().row(&earlier).unwrap(), None);
 }
