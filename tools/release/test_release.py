@@ -313,6 +313,9 @@ class Release(Fixture):
         self.assertEqual(unit.stat().st_mode & 0o777, 0o600)
         node = (self.home / ".local/share/mesh-node/lock").read_text().strip()
         self.assertEqual(Path(f"/proc/{node}/exe").resolve(), self.root / "0.6.1/mesh-node")
+        self.user["https_proxy"] = ""
+        self.succeeds(self.install(version="0.6.1"))
+        self.assertNotIn("https_proxy", unit.read_text().lower())
 
 
 def main():

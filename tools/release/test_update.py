@@ -264,11 +264,17 @@ class Update(Fixture):
         self.assert_serves(it, "0.6.1")
 
     def test_stop_during_the_trial_cancels_the_update(self):
+        self.end_a_trial_with("stop")
+
+    def test_uninstall_during_the_trial_ends_the_node(self):
+        self.end_a_trial_with("uninstall", "--yes")
+
+    def end_a_trial_with(self, *command):
         it = self.computer_with_data()
         self.release_script("0.6.1", "exec sleep 100")
         it.spawn("update")
         until(lambda: "trying a new version" in it.run("status").stderr)
-        it.out("stop")
+        it.out(*command)
         self.assertEqual((it.process.wait(30), it.current()), (0, "0.6.0"))
 
     def test_download_through_a_socks_proxy(self):

@@ -4,6 +4,7 @@ use crate::{
     CHAT, Folder, Node, Reply, chat, get, out, request_with_all, run, scripted, stream_with, ticket,
 };
 use serde_json::{Value, json};
+use std::io::{BufRead, BufReader, Write};
 
 const PUBLIC: [&str; 4] = [
     "--public",
@@ -260,6 +261,27 @@ fn silent_connections_to_the_public_port_leave_room_for_the_owners_apps() {
     silent[0]
         .peek(&mut [0])
         .expect_err("none had to time out first");
+}
+
+#[test]
+fn idle_clients_of_the_public_port_leave_room_for_others() {
+    let provider = scripted(&Folder::new(), "0", &[]);
+    let entry = entry_of(&provider, &["prlimit", "--nofile=200"]);
+    let ask = |_| {
+        let mut connection = std::net::TcpStream::connect(&entry.public).unwrap();
+        write!(
+            connection,
+            "GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n"
+        )
+        .unwrap();
+        let lines = BufReader::new(&connection).lines().map(Result::unwrap);
+        let mut head = lines.take_while(|it| !it.is_empty());
+        let is_closed = head.any(|it| it.eq_ignore_ascii_case("connection: close"));
+        (!is_closed).then_some(connection)
+    };
+    // The port has 88 of the node's 100 places, and keeps a quarter of its own free.
+    let kept = Vec::from_iter((0..150).filter_map(ask));
+    assert!((60..=66).contains(&kept.len()), "{}", kept.len());
 }
 
 fn flex() -> String {

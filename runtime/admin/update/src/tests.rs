@@ -139,6 +139,18 @@ mod installed {
         let second = install(&root, "0.6.1");
         assert_eq!(package.successor().unwrap(), None);
         let copy = package.copy_to_fixed_path(&first).unwrap().unwrap();
+        // A node that starts meanwhile waits for the one that copies.
+        let lock = fs::File::create(copy.with_file_name(".lock")).unwrap();
+        lock.lock().unwrap();
+        fs::remove_file(&copy).unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| package.copy_to_fixed_path(&first).unwrap());
+            std::thread::sleep(std::time::Duration::from_millis(100));
+            let is_copied = copy.exists();
+            drop(lock);
+            assert!(!is_copied);
+        });
+        assert!(copy.exists());
         assert_eq!(crate::original_of(&copy).as_ref(), Some(&first));
         fs::write(&second, "second").unwrap();
         fs::write(second.with_file_name("llama.dll"), "").unwrap();

@@ -399,6 +399,7 @@ fn a_network_that_was_left_leaves_no_row_of_anybody() {
     let others = [0, 0xff].map(|n| NetworkId([n; 32]));
     let database = database("left-whole", &[others[0], left, others[1]]);
     database.join(&membership).unwrap();
+    let me = NodeId([1; 32]);
     assert!(database.leave(left, me).unwrap());
     assert!(!database.leave(left, me).unwrap(), "it is left already");
     let has_left = |node| database.has_left(left, node).unwrap();

@@ -238,6 +238,7 @@ async fn a_model_that_loads_is_no_unknown_one() {
         let response = stage.chat(&body).await;
         response.is("503 service_unavailable");
         assert_eq!(response.header("retry-after"), Some("10"));
+        assert_eq!(response.header("connection"), Some("close"));
         assert!(
             response.body.contains("loading (12 % are read)"),
             "{}",
