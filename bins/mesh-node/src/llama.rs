@@ -3,9 +3,7 @@
 use crate::file::values::find;
 use crate::file::{Llama, MODEL_KEYS, OfModel, PER_MODEL};
 use node::operations::{bytes_of, composed};
-use node::{
-    CacheChoice, Helpers, InUse, Kernels, LlamaSettings, ModelSettings, Speculation, Tuning,
-};
+use node::{Helpers, InUse, LlamaSettings, ModelSettings, Tuning};
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,5 @@
 use super::*;
+use node::{CacheChoice, Kernels, Speculation};
 
 #[test]
 fn sizes_are_read_as_people_write_them() {
