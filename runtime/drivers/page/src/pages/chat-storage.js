@@ -62,7 +62,7 @@ export async function fetchChat(base, id, shown) {
   /** @type {(all: Message[]) => Message[]} */
   const noted = (all) => all.map((it) => ({ ...it, notes: notes[it.id ?? ""] }));
   const stored = noted(identified(messages, ids));
-  // Version 0.4 stored no settings, but each answer names its model.
+  // A stored chat may lack settings, but each answer names its model.
   const model = stored.findLast((it) => it.by)?.by?.split(", on ")[0] ?? "";
   const chosen = settings ?? (id === shown().id ? shown().settings : { ...lastSettings(), model });
   return { stored, others: noted(others), system, settings: chosen, updated, turn };
