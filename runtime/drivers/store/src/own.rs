@@ -1,9 +1,10 @@
-//! Which network a node owns: the first of those that it can begin which it has not left.
+//! The networks that a node has left, and which one it owns: the first of those that it can begin
+//! which it has not left.
 
 use crate::{HomeError, NodeSigner};
 use kernel::Signer;
-use messages::ports::store::{Key, Table};
-use messages::{NetworkId, network_of};
+use messages::ports::store::{Key, NO_NETWORK, Table};
+use messages::{NetworkId, NodeId, network_of};
 
 /// That network and its key; no key where the node's own signs for it, as in the first releases.
 pub fn own_network(
@@ -28,5 +29,15 @@ pub fn left_row(network: NetworkId) -> Key {
         network,
         table: Table::Choices,
         row: "left".into(),
+    }
+}
+
+/// The row which says that a node has left a network that it had joined. It names the node, because
+/// a home can be given another identity.
+pub(crate) fn departure_row(network: NetworkId, me: NodeId) -> Key {
+    Key {
+        network: NO_NETWORK,
+        table: Table::Choices,
+        row: [network.0, me.0].concat().into(),
     }
 }

@@ -21,6 +21,8 @@ use std::path::Path;
 pub const SCHEMA: u32 = 1;
 /// The kind that the database states in its own table.
 pub(crate) const KIND: &[u8] = b"mesh-node state";
+/// The entry of [`META`] in a database that has a row for each network that it has left.
+pub(crate) const DEPARTURES: &str = "departures";
 /// The memory for pages: it holds all pages of a small network, and the busy ones of a large one.
 pub(crate) const CACHE_BYTES: usize = 32 << 20;
 

@@ -392,6 +392,38 @@ fn each_asker_is_given_its_own_tables_alone() {
 }
 
 #[test]
+fn a_former_owner_that_leaves_again_stays_a_former_owner() {
+    let (membership, me) = (membership("one"), NodeId([1; 32]));
+    let (database, network) = (database("left-twice", &[]), membership.network());
+    let row = (crate::left_row(network), vec![1].into());
+    database.leave_with(network, me, &[row]).unwrap();
+    database.join(&membership).unwrap();
+    database.leave(network, me).unwrap();
+    assert!(database.row(&crate::left_row(network)).unwrap().is_some());
+}
+
+#[test]
+fn a_departure_moves_with_an_export_and_is_inferred_only_where_none_was_recorded() {
+    let (membership, me) = (membership("one"), NodeId([1; 32]));
+    let [old, moved, unrecorded] = ["left", "moved", "unrecorded"].map(|it| database(it, &[]));
+    let may_have_left = |it: &Database| it.may_have_left(membership.network(), me).unwrap();
+    old.join(&membership).unwrap();
+    old.leave(membership.network(), me).unwrap();
+    moved.next_boot().unwrap();
+    assert!(!may_have_left(&moved));
+    moved.merge(&old.state().unwrap(), me).unwrap();
+    assert!(may_have_left(&moved));
+    let forget = |tables: &redb::WriteTransaction| {
+        tables.open_table(META)?.remove(crate::tables::DEPARTURES)?;
+        Ok(())
+    };
+    unrecorded.write(forget).unwrap();
+    assert!(!may_have_left(&unrecorded));
+    unrecorded.next_boot().unwrap();
+    assert!(may_have_left(&unrecorded));
+}
+
+#[test]
 fn a_network_that_was_left_leaves_no_row_of_anybody() {
     let membership = membership("one");
     // There is a network on either side of it.
@@ -402,7 +434,7 @@ fn a_network_that_was_left_leaves_no_row_of_anybody() {
     let me = NodeId([1; 32]);
     assert!(database.leave(left, me).unwrap());
     assert!(!database.leave(left, me).unwrap(), "it is left already");
-    let has_left = |node| database.has_left(left, node).unwrap();
+    let has_left = |node| database.may_have_left(left, node).unwrap();
     assert!(has_left(me) && !has_left(NodeId([77; 32])));
     assert_eq!(database.memberships().unwrap(), []);
     for asker in Asker::all(left) {

@@ -140,28 +140,24 @@ pub fn import_state(home: &Home, state: State, node: NodeId) -> Result<Restored,
     for (name, content) in rules.filter(|(name, _)| RULE_FILES.contains(&name.as_str())) {
         target.offer(name, content)?;
     }
-    let left = merge_unless_left(home, state, node, false)?;
+    let left = merge_unless_left(home, state, node)?;
     target.finish(node, left)
 }
 
-/// Returns the networks that it has skipped, because this node has left them since. Not every
-/// departure has a record, so `infers` counts any network that a started node lacks as left.
+/// Returns the networks that it has skipped, because this node has left them since.
 fn merge_unless_left(
     home: &Home,
     mut state: State,
     node: NodeId,
-    infers: bool,
 ) -> Result<Vec<NetworkId>, HomeError> {
     let database = Database::open(home)?;
     let (here, mut left) = (database.state()?, Vec::new());
     for (network, contents) in state.contents() {
-        let is_inferred = infers && contents.joined && here.boot() > 0;
-        let was_left = (is_inferred || database.has_left(network, node)?)
-            && here.joined().all(|it| it != network);
+        let is_missing = contents.joined && here.joined().all(|it| it != network);
         let was_given_up = database.row(&left_row(network))?.is_some();
-        if was_left || was_given_up {
+        if was_given_up || is_missing && database.may_have_left(network, node)? {
             state.forget(network);
-            left.extend(contents.joined.then_some(network));
+            left.extend(is_missing.then_some(network));
         }
     }
     merge_suspended(&database, &state, node)?;
@@ -202,7 +198,7 @@ pub fn restore(
         let file = name.strip_prefix(HOME_FOLDER).filter(|it| is_carried(it));
         Ok(file.map_or(Ok(()), |file| target.offer(file, &content))?)
     })?;
-    let left = merge_unless_left(&home, state, node, target.is_used)?;
+    let left = merge_unless_left(&home, state, node)?;
     Ok(target.finish(node, left)?)
 }
 
