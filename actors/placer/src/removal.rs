@@ -156,6 +156,7 @@ impl Removals {
             return None;
         }
         sometimes!(true, "placer: a copy is removed");
+        self.unanswered.remove(model);
         Some(*model)
     }
 }
