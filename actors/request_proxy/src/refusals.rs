@@ -21,6 +21,7 @@ pub(crate) struct Refusals {
     limits: Limits,
     /// Whether the last provider was dropped because the audience was narrowed.
     was_narrowed: bool,
+    asked: u32,
 }
 
 /// The state of a request that a refusal meets.
@@ -35,7 +36,7 @@ pub(crate) struct Refused<'a> {
 
 impl Refusals {
     pub(crate) fn on_asked(&mut self, provider: NodeId) {
-        self.was_narrowed = false;
+        (self.was_narrowed, self.asked) = (false, self.asked + 1);
         self.limits.on_asked(provider);
     }
 
@@ -67,7 +68,8 @@ impl Refusals {
                 self.unable = Some(why);
                 Loss::Unfit
             }
-            Refusal::Unsupported(why) if fresh => {
+            // A grammar can lead nowhere in the middle of an answer.
+            Refusal::Unsupported(why) if fresh || self.asked == 1 => {
                 return Err(Failure::Unsupported(Label::truncated(&why)));
             }
             Refusal::NotUnderstood => {

@@ -247,6 +247,16 @@ fn unservable_request_fails_immediately() {
 }
 
 #[test]
+fn provider_that_cannot_finish_its_own_answer_gives_the_reason() {
+    let mut rig = Rig::new(seed());
+    rig.accepted(peer(1));
+    rig.stream_tokens(0..1);
+    rig.refused(Refusal::Unsupported(Label::truncated("no text")));
+    let unsupported = Failure::Unsupported(Label::truncated("no text"));
+    assert_eq!(rig.ended, Some(Err(unsupported)));
+}
+
+#[test]
 fn reports_when_only_outdated_nodes_have_model() {
     let mut rig = Rig::new(seed());
     rig.routed(Ok(choice(peer(1))));
