@@ -624,6 +624,10 @@ fn an_error_has_one_code_whether_the_node_runs_or_not() {
     assert_eq!(code(&stopped, &["pull", "nope"]), "model_not_found");
     std::fs::write(stopped.path().join("config.toml"), "api = ").unwrap();
     assert_eq!(code(&stopped, &["config", "show"]), "config_error");
+    assert_eq!(
+        code(&stopped, &["config", "set", "drain", "1min"]),
+        "config_error"
+    );
     assert_eq!(code(&running.home, &["init"]), "running");
     let soon = ["ticket", "new", "--expires-in", "soon"];
     assert_eq!(code(&running.home, &soon), "invalid_value");
