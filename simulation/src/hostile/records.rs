@@ -39,7 +39,6 @@ pub(crate) enum Unfit {
     /// The record is signed for another network.
     OtherNetwork,
     /// The signature is valid, but the author is invented and not a member.
-    #[serde(alias = "stranger")]
     UnknownAuthor,
     /// Unsolicited replies of maximum size, and a flood of queries.
     Extreme,

@@ -250,7 +250,7 @@ impl<D: Disk> Hand<'_, D> {
             let has_others = had.is_some() && tools.is_some() && had != wanted.tools;
             if row.prompt == *wanted && !has_others {
                 let aim = format!("the prompt {at}");
-                // A released program has imported it without its tools.
+                // A stored prompt may lack its tools.
                 let edit = (&PromptEdit::default(), tools.as_deref());
                 return match edit_prompt_and_tools(&shared, &at, edit, false) {
                     Ok(fact) if had.is_none() => self.publish(fact, aim),

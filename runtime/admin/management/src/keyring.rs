@@ -12,7 +12,7 @@ use std::sync::Mutex;
 #[derive(Debug)]
 pub struct OwnNetwork {
     me: NodeId,
-    /// Nothing where the node's own key signs for the network, as in the first releases.
+    /// Nothing where the node's own key signs for the network.
     key: Option<NodeSigner>,
 }
 

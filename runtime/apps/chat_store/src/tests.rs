@@ -451,9 +451,8 @@ fn a_file_has_grown_however_many_messages_one_write_adds() {
 }
 
 #[test]
-fn notes_and_settings_travel_and_outlast_a_copy_by_version_0_4() {
-    let (mut own_home, mut linked, mut released) =
-        (Home::default(), Home::default(), Home::default());
+fn notes_and_settings_travel_and_outlast_a_copy_without_them() {
+    let (mut own_home, mut linked, mut plain) = (Home::default(), Home::default(), Home::default());
     for ending in ["stopped", "complete"] {
         let new = Messages {
             turns: turns(&["One", "Two"]),
@@ -464,13 +463,8 @@ fn notes_and_settings_travel_and_outlast_a_copy_by_version_0_4() {
         change(&mut own_home, own(), Change::Messages(new.into())).unwrap();
     }
     merge(&mut own_home, &mut linked);
-    change(
-        &mut released,
-        own(),
-        add(Base::Root, &["One", "Two", "Three"]),
-    )
-    .unwrap();
-    merge(&mut released, &mut own_home);
+    change(&mut plain, own(), add(Base::Root, &["One", "Two", "Three"])).unwrap();
+    merge(&mut plain, &mut own_home);
     for (home, length) in [(&own_home, 3), (&linked, 2)] {
         let chat = chat(home);
         assert_eq!((chat.turns().len(), chat.others().len()), (length, 0));

@@ -6,7 +6,7 @@ use kernel::Signer;
 use messages::ports::store::{Key, NO_NETWORK, Table};
 use messages::{NetworkId, NodeId, network_of};
 
-/// That network and its key; no key where the node's own signs for it, as in the first releases.
+/// That network and its key; no key where the node's own signs for it.
 pub fn own_network(
     node: &NodeSigner,
     mut has_row: impl FnMut(&Key) -> Result<bool, HomeError>,

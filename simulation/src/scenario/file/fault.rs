@@ -129,7 +129,6 @@ pub(crate) enum Fault {
         how: Unfit,
     },
     /// Drops all record update broadcasts until set to `false`.
-    #[serde(alias = "lose_news")]
     LoseUpdates(bool),
     /// Takes the relay down until set to `false`.
     RelayGone(bool),

@@ -222,7 +222,7 @@ fn a_key_within_a_table_is_set_in_whatever_form_the_table_has() {
 #[test]
 fn a_key_that_is_set_below_a_table_is_a_key_of_the_file() {
     let models = "[llama.models.\"x\"]\ncontext = 4096\n";
-    // A template of the first release does not name `llama`, and a file may end in the key's line.
+    // A stored template may not name `llama`, and a file may end in the key's line.
     let of_old = TEMPLATE.replace("# llama = ", "# ");
     for text in [
         &*format!("{}{models}", *TEMPLATE),
