@@ -9,11 +9,12 @@ use crate::network::Reach;
 use crate::node::Node;
 use crate::world::World;
 use kernel::TraceEvent;
+use messages::gossip_store::Input as Records;
 use messages::observer::{Fact, Input as Observed};
 use messages::ports::transport::Command;
 use messages::roster::Input as Roster;
 use messages::wire::{ControlFrame, Deny};
-use messages::{Address, Message, NodeId};
+use messages::{Address, Message, NodeId, TicketKey};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The convergence time after the last fault or actor restart. A long-absent peer is dialled every
@@ -44,6 +45,8 @@ pub(super) struct Agreement {
     active: BTreeMap<(NodeIndex, NodeId), Time>,
     /// The peers that a node remembers, even across a restart.
     met: BTreeSet<(NodeIndex, NodeId)>,
+    /// The ticket by which a node has last admitted a peer.
+    tickets: BTreeMap<(NodeIndex, NodeId), Option<TicketKey>>,
     /// The number of members that each node knows.
     members: BTreeMap<NodeIndex, u32>,
     /// Nodes whose address differs from the one in the tickets.
@@ -167,6 +170,14 @@ impl Agreement {
             }
         } else if let Message::Roster(_, Roster::Ended { peer, .. }) = message {
             self.parted(at, *peer);
+        } else if let Message::GossipStore(_, Records::Member(peer, ticket)) = message {
+            self.tickets.insert((at.node, *peer), *ticket);
+        } else if let Message::GossipStore(_, Records::Revoked(revoked)) = message {
+            // It must not dial such a peer, which may never hear of its revocation.
+            self.met.retain(|pair| {
+                let ticket = self.tickets.get(pair).copied().flatten();
+                pair.0 != at.node || ticket.is_none_or(|it| !revoked.contains(&it))
+            });
         } else if let Message::Observer(Observed::Fact(_, fact)) = message {
             if let (Address::Roster(_), Fact::Network(fact)) = (who, fact.as_ref()) {
                 self.members.insert(at.node, fact.members);

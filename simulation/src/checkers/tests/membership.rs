@@ -201,6 +201,24 @@ fn allows_missing_session_when_both_addresses_changed() {
 }
 
 #[test]
+fn allows_missing_session_with_a_revoked_node_that_does_not_dial() {
+    let mut mesh = met(Mesh::seed(5).nodes(3));
+    mesh.run_for(secs(20));
+    intercept(&mut mesh, |node, _, message| {
+        node != 1 || !matches!(message, Message::Transport(Command::Dial { .. }))
+    });
+    mesh.cut(&[1], &[0, 2]);
+    mesh.run_for(secs(30));
+    mesh.revoke(1);
+    mesh.run_for(secs(5));
+    mesh.heal();
+    mesh.cut(&[0], &[1]);
+    mesh.run_for(secs(200));
+    assert!(mesh.knows_revoked(2, 1) && !mesh.is_active(1, 2));
+    mesh.assert_clean();
+}
+
+#[test]
 fn catches_missing_session_when_one_address_changed() {
     let mut mesh = met(Mesh::seed(5).nodes(3));
     mesh.run_for(secs(20));
