@@ -60,7 +60,7 @@ fn another_key_gets_the_next_free_slot_even_if_the_queues_are_full() {
 
 fn batch(mesh: &mut Mesh, count: u64, is_background: bool) -> Vec<ClientId> {
     let ask = |seed| {
-        let mut ask = Ask::new(seed).max_tokens(TOKENS);
+        let mut ask = Ask::new(seed).max_tokens(TOKENS).within(secs(3_600));
         ask.is_background = is_background;
         mesh.ask(ENTRY, ask)
     };

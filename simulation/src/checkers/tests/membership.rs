@@ -201,14 +201,12 @@ fn allows_missing_session_when_both_addresses_changed() {
 }
 
 #[test]
-fn allows_missing_session_with_a_revoked_node_that_does_not_dial() {
+fn allows_missing_session_with_a_revoked_node_that_knows_no_address() {
     let mut mesh = met(Mesh::seed(5).nodes(3));
     mesh.run_for(secs(20));
-    intercept(&mut mesh, |node, _, message| {
-        node != 1 || !matches!(message, Message::Transport(Command::Dial { .. }))
-    });
     mesh.cut(&[1], &[0, 2]);
-    mesh.run_for(secs(30));
+    mesh.rebind(2);
+    mesh.run_for(secs(60));
     mesh.revoke(1);
     mesh.run_for(secs(5));
     mesh.heal();
