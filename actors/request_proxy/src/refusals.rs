@@ -21,7 +21,8 @@ pub(crate) struct Refusals {
     limits: Limits,
     /// Whether the last provider was dropped because the audience was narrowed.
     was_narrowed: bool,
-    asked: u32,
+    /// Whether the last provider was asked to continue an answer.
+    continues: bool,
 }
 
 /// The state of a request that a refusal meets.
@@ -35,8 +36,8 @@ pub(crate) struct Refused<'a> {
 }
 
 impl Refusals {
-    pub(crate) fn on_asked(&mut self, provider: NodeId) {
-        (self.was_narrowed, self.asked) = (false, self.asked + 1);
+    pub(crate) fn on_asked(&mut self, provider: NodeId, answer: &Answer) {
+        (self.was_narrowed, self.continues) = (false, answer.has_begun());
         self.limits.on_asked(provider);
     }
 
@@ -69,7 +70,7 @@ impl Refusals {
                 Loss::Unfit
             }
             // A grammar can lead nowhere in the middle of an answer.
-            Refusal::Unsupported(why) if fresh || self.asked == 1 => {
+            Refusal::Unsupported(why) if fresh || !self.continues => {
                 return Err(Failure::Unsupported(Label::truncated(&why)));
             }
             Refusal::NotUnderstood => {

@@ -29,7 +29,7 @@ impl RequestProxy {
         }
         self.following.on_attempt(choice.via, out);
         self.witnesses.on_asked(self.request.seed(), &choice, out);
-        self.refusals.on_asked(choice.via.node());
+        self.refusals.on_asked(choice.via.node(), &self.answer);
         let mut job = (self.request).job(&choice, &self.answer, self.attempts.begin());
         let kept = self
             .left

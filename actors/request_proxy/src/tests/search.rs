@@ -249,6 +249,8 @@ fn unservable_request_fails_immediately() {
 #[test]
 fn provider_that_cannot_finish_its_own_answer_gives_the_reason() {
     let mut rig = Rig::new(seed());
+    rig.asked(peer(2));
+    rig.refused(Refusal::Draining);
     rig.accepted(peer(1));
     rig.stream_tokens(0..1);
     rig.refused(Refusal::Unsupported(Label::truncated("no text")));
