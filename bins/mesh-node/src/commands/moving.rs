@@ -42,8 +42,9 @@ pub(super) fn leave(home: &Path, network: NetworkId) -> Result<Output> {
              networks."
         )
     })?;
+    let me = id_of(&identity_of(home.path())?);
     delete_copies(home.path(), network)?;
-    database.leave(network, id_of(&identity_of(home.path())?))?;
+    database.leave(network, me)?;
     // Parts of models are fetched again from the networks that remain.
     node::remove_stages(home.path());
     // Only a co-owner has it.
