@@ -45,6 +45,8 @@ pub(super) struct Agreement {
     active: BTreeMap<(NodeIndex, NodeId), Time>,
     /// The peers that a node remembers, even across a restart.
     met: BTreeSet<(NodeIndex, NodeId)>,
+    /// The nodes whose roster has ever written. Only they remember peers, and tell an address.
+    written: BTreeSet<NodeId>,
     /// The ticket by which a node has last admitted a peer.
     tickets: BTreeMap<(NodeIndex, NodeId), Option<TicketKey>>,
     /// The number of members that each node knows.
@@ -65,7 +67,7 @@ impl Checker for Agreement {
         }
         if let Seen::Step(who, _, event) = seen {
             if let (Address::Session(_, peer), TraceEvent::Exit(_)) = (who, event) {
-                self.parted(at, *peer);
+                self.parted(at, *peer, found);
             } else if matches!(event, TraceEvent::Start) && !comes_and_goes(*who) {
                 // Session churn is normal, but any other restarted actor needs time to catch up.
                 self.disturb(at.time);
@@ -73,7 +75,7 @@ impl Checker for Agreement {
         } else if matches!(seen, Seen::Dies) {
             let peers: Vec<_> = self.peers(at.node).collect();
             for peer in peers {
-                self.parted(at, peer);
+                self.parted(at, peer, found);
             }
             self.members.remove(&at.node);
             self.disturb(at.time);
@@ -143,9 +145,11 @@ impl Agreement {
         self.sees(one, two) && self.sees(two, one)
     }
 
-    fn parted(&mut self, at: &EventContext, peer: NodeId) {
+    fn parted(&mut self, at: &EventContext, peer: NodeId, found: &Findings) {
         let since = self.active.remove(&(at.node, peer));
-        if since.is_some_and(|since| at.time >= since + REMEMBERED_US) {
+        let mut both = found.id(at.node).into_iter().chain([peer]);
+        let have_written = both.all(|it| self.written.contains(&it));
+        if have_written && since.is_some_and(|since| at.time >= since + REMEMBERED_US) {
             self.met.insert((at.node, peer));
         }
     }
@@ -169,7 +173,9 @@ impl Agreement {
                 self.gone.remove(&(at.node, member));
             }
         } else if let Message::Roster(_, Roster::Ended { peer, .. }) = message {
-            self.parted(at, *peer);
+            self.parted(at, *peer, found);
+        } else if let Message::Roster(_, Roster::Committed(_)) = message {
+            self.written.extend(found.id(at.node));
         } else if let Message::GossipStore(_, Records::Member(peer, ticket)) = message {
             self.tickets.insert((at.node, *peer), *ticket);
         } else if let Message::GossipStore(_, Records::Revoked(revoked)) = message {
