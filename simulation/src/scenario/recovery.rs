@@ -23,6 +23,8 @@ use std::collections::BTreeSet;
 const AGREEMENT: Micros = secs(120);
 /// Time for all requests affected by faults to end.
 const ENDING: Micros = secs(120);
+/// The same for background requests, which wait 20 minutes for a model that has no computer left.
+const BACKGROUND_ENDING: Micros = secs(20 * 60 + 120);
 /// Time for a worker to detect a lost engine step (30 s of silence) and reload the engine.
 const STALL_DETECTION: Micros = secs(31);
 /// Time for a node with a new address to detect which peers it has lost.
@@ -351,8 +353,14 @@ impl<'a> Recovery<'a> {
         for one in &troubled {
             self.mesh.slow_reader(one.client, None);
         }
+        let may_wait = |one: &mut Asked| {
+            let is_served = self.core.is_served(self.mesh, one.client.node()) == Some(true);
+            one.is_background && (one.is_selective || !is_served)
+        };
+        let background = Vec::from_iter(troubled.extract_if(.., may_wait));
         self.ended(&troubled, ENDING);
         self.recovered.ended_us = self.mesh.time() - begun;
+        self.ended(&background, BACKGROUND_ENDING);
         let found_out = self.found_out();
         if found_out.0 > 0 {
             self.mesh.run_for(found_out);

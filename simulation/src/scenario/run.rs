@@ -31,6 +31,9 @@ pub(crate) struct Asked {
     /// The requested token limit. With `None`, the model stops on its own.
     pub(super) tokens: Option<u32>,
     pub(super) stop: Option<String>,
+    pub(super) is_background: bool,
+    /// Whether only some providers may serve it.
+    pub(super) is_selective: bool,
     pub(super) at: u64,
     pub(super) over: Option<u64>,
     pub(super) conversation: Conversation,
@@ -61,6 +64,8 @@ impl Asked {
             seed,
             tokens,
             stop: None,
+            is_background: false,
+            is_selective: false,
             at: mesh.time(),
             over: None,
             conversation: (0, 0),
@@ -384,6 +389,8 @@ impl<'a> Run<'a> {
         self.reference.note_request(client, part, &self.mesh);
         let asked = Asked {
             stop: part.stop.clone(),
+            is_background: part.background,
+            is_selective: part.model.is_some() || part.only.is_some(),
             conversation: of,
             turn,
             ..Asked::new(&self.mesh, client, (seed, part.tokens))
