@@ -428,7 +428,8 @@ fn a_network_that_was_left_leaves_no_row_of_anybody() {
     let membership = membership("one");
     // There is a network on either side of it.
     let left = membership.network();
-    let others = [0, 0xff].map(|n| NetworkId([n; 32]));
+    let others = [1, 0xff].map(|n| NetworkId([n; 32]));
+    assert!(others[0] < left && left < others[1]);
     let database = database("left-whole", &[others[0], left, others[1]]);
     database.join(&membership).unwrap();
     let me = NodeId([1; 32]);

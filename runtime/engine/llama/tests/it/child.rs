@@ -151,7 +151,7 @@ async fn protocol_violation_fails_driver() {
     let script = "echo out of memory >&2; exit 3";
     ends_with(script, "exited with 3: out of memory").await;
     // The script requests and releases turns, but never reads its input.
-    let script = r"while :; do printf '\001\000\000\000\012\001\000\000\000\013'; done";
+    let script = r"while :; do printf '\001\000\000\000\013\001\000\000\000\014'; done";
     ends_with(script, "is not accepting").await;
 }
 
