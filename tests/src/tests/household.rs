@@ -621,7 +621,7 @@ fn an_error_has_one_code_whether_the_node_runs_or_not() {
     ] {
         assert_eq!(code(&stopped, words), "not_running");
     }
-    assert_eq!(code(&stopped, &["pull", "nope"]), "model_not_found");
+    assert_eq!(code(&running.home, &["pull", "nope"]), "model_not_found");
     std::fs::write(stopped.path().join("config.toml"), "api = ").unwrap();
     assert_eq!(code(&stopped, &["config", "show"]), "config_error");
     assert_eq!(
